@@ -2,12 +2,18 @@
 //!
 //! Times are microseconds unless a name says otherwise. Nothing here knows HTTP, files or terminals.
 
+mod cost;
+mod stage_times;
+
 use std::{collections::BTreeMap, time::Duration};
 
 use hdrhistogram::Histogram;
-use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value as Json};
 
+pub use self::{
+    cost::{MemberSettings, ServerCost, Storage, Tenth, server_name},
+    stage_times::{Bucket, StageTimes},
+};
 use super::drill::Drill;
 
 /// The kind of failure under which [`Measured::not_sent`] is counted.
@@ -172,136 +178,6 @@ pub struct Tick {
     pub p50_us: u64,
     pub p99_us: u64,
     pub max_us: u64,
-}
-
-/// What one server cost over the run.
-#[derive(Clone, Debug, Default)]
-pub struct ServerCost {
-    pub url: String,
-    /// Known in a drill, which speaks of members.
-    pub node_id: Option<u64>,
-    pub pid: Option<u32>,
-    /// It ended during the run, whether or not another one took its place: what it cost is not known.
-    pub ended: bool,
-    /// Processor cores in use on average.
-    pub cpu_cores: Option<f64>,
-    pub rss_bytes: Option<u64>,
-    /// Since the server's start, and during the run.
-    pub peak_rss_bytes: Option<u64>,
-    pub run_peak_rss_bytes: Option<u64>,
-    /// Bytes that the process sent to its disks.
-    pub disk_bytes: Option<u64>,
-    /// Bytes of its log, padding included, as it counts them itself: what its records cost. The bytes above
-    /// include what the log's next files are filled with in advance.
-    pub log_bytes: Option<u64>,
-    /// Syncs of its log.
-    pub syncs: Option<u64>,
-    /// Records it applied.
-    pub records: Option<u64>,
-    /// `version` and `profile` of its status.
-    pub version: Option<String>,
-    pub profile: Option<String>,
-    /// How each member of its cluster is tuned, as far as the server knows.
-    pub members: Vec<MemberSettings>,
-    /// The file system that its data is on, such as `ext4 on /dev/vda`.
-    pub file_system: Option<String>,
-    /// How long things stayed in each stage during the run, in the order of the pipeline, and how long the
-    /// log's syncs took, as `wal sync`.
-    pub stages: Vec<StageTimes>,
-    /// Known only where the run was asked to wait for it.
-    pub storage: Option<Storage>,
-}
-
-/// A member's profile, and its tuning settings that differ from the defaults.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct MemberSettings {
-    pub node_id: u64,
-    pub profile: String,
-    pub settings: BTreeMap<String, String>,
-}
-
-impl MemberSettings {
-    /// The profile and the settings in one line.
-    pub fn text(&self) -> String {
-        let settings = self.settings.iter().map(|(name, value)| format!(", {name} = {value}"));
-        format!("profile {}{}", self.profile, settings.collect::<String>()).replace(char::is_control, " ")
-    }
-}
-
-/// Bytes and CPU time for each record, once all records are sealed and archived.
-#[derive(Clone, Copy, Debug)]
-pub struct Storage {
-    pub segments: f64,
-    pub index: f64,
-    /// 0 unless the archive is in the data directory.
-    pub archive: f64,
-    /// Everything there, the log included.
-    pub data_dir: f64,
-    /// What the node sent to its disks, for each record of the run.
-    pub written: f64,
-    /// The CPU time of all the node's threads, in microseconds for each record of the run.
-    pub cpu_us: f64,
-    /// The same for the later conversion to tables, which those two leave out.
-    pub conversion_written: f64,
-    pub conversion_cpu_us: f64,
-}
-
-impl Storage {
-    /// What the conversion has cost, in words; none if it has not run.
-    #[must_use]
-    pub fn conversion(&self) -> Option<String> {
-        let Self { conversion_cpu_us: cpu_us, conversion_written: bytes, .. } = *self;
-        (cpu_us > 0.0).then(|| {
-            format!("{cpu_us:.2} µs of CPU and {bytes:.0} bytes written per record, in the background")
-        })
-    }
-
-    /// What stays for ever: the log is recycled.
-    #[must_use]
-    pub fn kept(&self) -> f64 {
-        self.segments + self.index + self.archive
-    }
-}
-
-/// A tenth of a load's records, and what the node was like at its end.
-#[derive(Clone, Debug, PartialEq)]
-pub struct Tenth {
-    /// Records in the ledger at its end.
-    pub records: u64,
-    pub seconds: f64,
-    pub records_per_sec: f64,
-    /// Processor time of the node's threads, by their names, in microseconds for each record of this tenth. All tenths
-    /// of a load have the same names in the same order: what cost most stands first.
-    pub cpu_us: Vec<(String, f64)>,
-    pub rss_bytes: u64,
-    /// The most until then.
-    pub peak_rss_bytes: u64,
-    /// Records that were not in the archive yet, and for how long the oldest of them had been in the ledger.
-    pub archive_behind_records: u64,
-    pub archive_behind_secs: f64,
-    /// What all files of the node took.
-    pub disk_bytes: u64,
-    /// What the node wrote to its disk, for each record of this tenth.
-    pub written_bytes_per_record: f64,
-}
-
-/// A stage's histogram over the run.
-#[derive(Clone, Debug, PartialEq)]
-pub struct StageTimes {
-    pub name: String,
-    pub count: u64,
-    pub sum_seconds: f64,
-    /// Upper bounds in seconds, ascending, the last infinite, each with how many were at most that long.
-    pub cumulative: Vec<(f64, u64)>,
-}
-
-/// Where in a histogram something lies: above `low` seconds, at most at `high`, which may be infinite.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Bucket {
-    pub low: f64,
-    pub high: f64,
-    /// How far into it, of its items.
-    pub share: f64,
 }
 
 /// What reading everything back has shown.
@@ -477,162 +353,13 @@ impl Measured {
     }
 }
 
-/// A server's URL, behind its id if that is known.
-pub fn server_name(node_id: Option<u64>, url: &str) -> String {
-    node_id.map_or_else(|| url.to_owned(), |id| format!("member {id} ({url})"))
-}
-
-impl ServerCost {
-    #[must_use]
-    pub fn name(&self) -> String {
-        server_name(self.node_id, &self.url)
-    }
-
-    /// Bytes sent to disk for each record applied.
-    #[must_use]
-    pub fn disk_bytes_per_record(&self) -> Option<f64> {
-        ratio(self.disk_bytes?, self.records?)
-    }
-
-    /// Bytes of the log for each record applied.
-    #[must_use]
-    pub fn log_bytes_per_record(&self) -> Option<f64> {
-        ratio(self.log_bytes?, self.records?)
-    }
-
-    /// Records that shared one sync.
-    #[must_use]
-    pub fn records_per_sync(&self) -> Option<f64> {
-        ratio(self.records?, self.syncs?)
-    }
-}
-
-impl Tenth {
-    /// Processor time of all threads, in microseconds for each record.
-    #[must_use]
-    pub fn all_cpu_us(&self) -> f64 {
-        self.cpu_us.iter().map(|(_, us)| us).sum()
-    }
-
-    /// What all files of the node took for each record in the ledger.
-    #[must_use]
-    pub fn disk_bytes_per_record(&self) -> f64 {
-        ratio(self.disk_bytes, self.records).unwrap_or(0.0)
-    }
-}
-
 fn ratio(of: u64, by: u64) -> Option<f64> {
     (by > 0).then(|| of as f64 / by as f64)
-}
-
-impl StageTimes {
-    /// A stage that nothing has passed.
-    #[must_use]
-    pub fn empty(name: &str) -> Self {
-        Self { name: name.to_owned(), count: 0, sum_seconds: 0.0, cumulative: Vec::new() }
-    }
-
-    /// What happened between two readings of one histogram. A server that has started anew in between
-    /// counts from zero again: then it is what happened since that start.
-    #[must_use]
-    pub fn between(before: Option<&Self>, after: Self) -> Self {
-        let Some(before) = before.filter(|before| before.count <= after.count) else { return after };
-        let earlier = |bound: f64| before.cumulative.iter().find(|(b, _)| *b == bound).map_or(0, |(_, n)| *n);
-        // The counters of one reading are not taken at one instant, so that differences may fall.
-        let mut least = 0;
-        let cumulative = after
-            .cumulative
-            .iter()
-            .map(|&(bound, count)| {
-                least = count.saturating_sub(earlier(bound)).max(least);
-                (bound, least)
-            })
-            .collect();
-        Self {
-            name: after.name,
-            count: after.count - before.count,
-            sum_seconds: (after.sum_seconds - before.sum_seconds).max(0.0),
-            cumulative,
-        }
-    }
-
-    /// The bucket that this share of the items ends in; `None` when there were none.
-    #[must_use]
-    pub fn quantile_bucket(&self, quantile: f64) -> Option<Bucket> {
-        let total = self.cumulative.last().map(|(_, count)| *count).filter(|count| *count > 0)?;
-        let wanted = quantile.clamp(0.0, 1.0) * total as f64;
-        let (mut low, mut below) = (0.0, 0);
-        for &(bound, count) in &self.cumulative {
-            if count > below && count as f64 >= wanted {
-                let share = (wanted - below as f64) / (count - below) as f64;
-                return Some(Bucket { low, high: bound, share: share.clamp(0.0, 1.0) });
-            }
-            (low, below) = (if bound.is_finite() { bound } else { low }, count);
-        }
-        None
-    }
-
-    /// The time that this share of the items did not exceed, estimated: items are taken to lie evenly
-    /// within their bucket, and those beyond the last finite bound at it. `None` when there were none.
-    #[must_use]
-    pub fn quantile_seconds(&self, quantile: f64) -> Option<f64> {
-        let Bucket { low, high, share } = self.quantile_bucket(quantile)?;
-        Some(if high.is_finite() { low + (high - low) * share } else { low })
-    }
-
-    /// The mean; `None` when there were no items.
-    #[must_use]
-    pub fn mean_seconds(&self) -> Option<f64> {
-        (self.count > 0).then(|| self.sum_seconds / self.count as f64)
-    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn times(count: u64, sum_seconds: f64, cumulative: &[(f64, u64)]) -> StageTimes {
-        StageTimes { name: "apply".to_owned(), count, sum_seconds, cumulative: cumulative.to_vec() }
-    }
-
-    #[test]
-    fn quantiles_lie_within_their_bucket() {
-        let stage = times(100, 1.0, &[(0.1, 0), (0.2, 50), (0.4, 90), (f64::INFINITY, 100)]);
-        let near = |quantile: f64, seconds: f64| {
-            let found = stage.quantile_seconds(quantile).unwrap();
-            assert!((found - seconds).abs() < 1e-9, "{quantile}: {found}, expected {seconds}");
-        };
-        near(0.25, 0.15);
-        near(0.5, 0.2);
-        near(0.7, 0.3);
-        near(0.99, 0.4);
-        near(1.0, 0.4);
-        near(0.0, 0.1);
-        assert_eq!(times(0, 0.0, &[(1.0, 0), (f64::INFINITY, 0)]).quantile_seconds(0.5), None);
-        assert_eq!(times(0, 0.0, &[]).quantile_seconds(0.5), None);
-        assert_eq!(times(3, 9.0, &[(f64::INFINITY, 3)]).quantile_seconds(0.5), Some(0.0));
-        assert_eq!(stage.mean_seconds(), Some(0.01));
-    }
-
-    #[test]
-    fn a_difference_is_what_happened_in_between() {
-        let before = times(10, 1.0, &[(0.1, 4), (f64::INFINITY, 10)]);
-        let after = times(25, 3.0, &[(0.1, 9), (0.2, 11), (f64::INFINITY, 25)]);
-        let between = StageTimes::between(Some(&before), after.clone());
-        assert_eq!(between, times(15, 2.0, &[(0.1, 5), (0.2, 11), (f64::INFINITY, 15)]));
-        // A restart in between, and a server that was not there before.
-        assert_eq!(StageTimes::between(Some(&after), before.clone()), before);
-        assert_eq!(StageTimes::between(None, before.clone()), before);
-    }
-
-    #[test]
-    fn a_difference_never_falls() {
-        let before = times(10, 1.0, &[(0.1, 4), (0.2, 9), (f64::INFINITY, 10)]);
-        let after = times(12, 2.0, &[(0.1, 9), (0.2, 10), (f64::INFINITY, 12)]);
-        let counts: Vec<u64> =
-            StageTimes::between(Some(&before), after).cumulative.into_iter().map(|(_, n)| n).collect();
-        assert_eq!(counts, [5, 5, 5]);
-    }
 
     #[test]
     fn a_growing_queue_is_told_from_a_far_server_and_from_a_pause() {
@@ -643,12 +370,6 @@ mod tests {
         };
         assert!(falls_behind(|second| 10 + 50 * second));
         assert!(!falls_behind(|_| 2_000) && !falls_behind(|second| if second > 27 { 3_000 } else { 10 }));
-    }
-
-    #[test]
-    fn nothing_is_divided_by_nothing() {
-        let idle = ServerCost { disk_bytes: Some(5), records: Some(0), syncs: Some(0), ..Default::default() };
-        assert_eq!((idle.disk_bytes_per_record(), idle.records_per_sync()), (None, None));
     }
 
     #[test]

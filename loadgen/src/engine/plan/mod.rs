@@ -1,22 +1,24 @@
 //! What the command line means: arguments become a [`Plan`], or a message that says what does not go together.
 
+mod about;
+mod events;
+
 use std::{
     path::{Path, PathBuf},
-    sync::{Arc, Once},
     time::Duration,
 };
 
 use serde_json::{Map, Value as Json};
 
+use self::about::about;
+pub use self::events::{SMALL_FILE_WARNING, events};
 use crate::{
     args::{
-        BulkArgs, CasArgs, Command, Common, Consistency, EventsArgs, Footprint, GetArgs, MixedArgs, PutArgs,
-        Reading, Reads, Truthful, Values, Writing,
+        BulkArgs, CasArgs, Command, Common, Consistency, Footprint, GetArgs, MixedArgs, PutArgs, Reading,
+        Reads, Truthful, Values, Writing,
     },
     commands::sweep::Search,
     engine::{
-        corpus::{Corpus, Input},
-        fleet,
         http::Target,
         peer,
         run::{
@@ -24,18 +26,14 @@ use crate::{
             pacing::{Arrivals, Pace},
         },
         searches::Query,
-        shipper::Shipper,
         workload::{
             Records,
-            events::Shape,
-            forms::Form,
             keys::{Keys, Order},
             requests::{self, Format},
             values,
         },
     },
     measure::{judge::Thresholds, process},
-    note,
 };
 
 /// Bytes of one bulk request: the server's default limit.
@@ -49,10 +47,6 @@ const STEP_DEFAULT: Duration = Duration::from_secs(3);
 const STREAMS_DEFAULT: u16 = 16;
 /// An open loop has connections for answers this slow, so that a distant or slow server does not queue requests here.
 const LATENCY_MIN: Duration = Duration::from_secs(1);
-/// Repeats of a smaller file lie within a compressor's reach.
-const SMALL_FILE_BYTES: usize = 4 << 20;
-pub const SMALL_FILE_WARNING: &str = "the file has less than 4 MiB and is sent repeatedly. Repeats compress far better than real \
-     events, so bytes, CPU time and rates are too good: use a larger sample";
 
 /// What is to be done.
 #[derive(Clone, Debug)]
@@ -169,100 +163,6 @@ fn bulk(args: &BulkArgs) -> Result<Task, String> {
         task.plan.workload = Workload::Bulk { records: records * u64::from(batches), format: Format::Binary };
         task.plan.append_batch = Some(records);
         task.about.insert("append".to_owned(), batches.into());
-    }
-    Ok(task)
-}
-
-/// Prepares the events, which takes a moment.
-pub fn events(args: &EventsArgs) -> Result<Task, String> {
-    let common = &args.common;
-    if common.protocol == Protocol::Grpc {
-        return Err("events are sent over HTTP: leave out --protocol grpc".to_owned());
-    }
-    if common.choice.keys.is_some() || common.choice.key_space.is_some() {
-        return Err("the ledger assigns the keys of events: leave out --keys and --key-space".to_owned());
-    }
-    if common.choice.names_a_prefix() && !args.input.keyed {
-        return Err("--prefix is for generated keys: events go to their --stream".to_owned());
-    }
-    let parts = Parts {
-        name: "events",
-        workload: Workload::Bulk { records: args.batch.into(), format: Format::Ndjson },
-        values: &Values { value_bytes: values::Sizes { min: 0, max: 0 } },
-        reads: None,
-        truthful: Some(&Truthful { journal: None, verify: args.verify }),
-        fill: false,
-    };
-    let shape = args.input.shape.or((args.fleet && args.input.file.is_none()).then_some(Shape::Audit));
-    let (input, length) = (&Input { shape, ..args.input.clone() }, &common.length);
-    let corpus = Corpus::prepare(input, common.choice.seed, length.count.unwrap_or(u64::MAX))?;
-    let corpus = corpus.map(|corpus| corpus.with_key_prefix(common.choice.prefix()));
-    let mut task = batch_task(common, parts, input.file.as_deref().filter(|_| corpus.is_none()))?;
-    if let Some(corpus) = corpus {
-        let bytes = corpus.body_bytes(0, length.count.unwrap_or(u64::MAX).min(args.batch.into()));
-        if bytes > BULK_BYTES_MAX {
-            return Err(format!(
-                "--batch: one request would have {bytes} bytes, the limit is {BULK_BYTES_MAX}"
-            ));
-        }
-        if input.file.is_some() && length.count.is_none() && length.duration.is_none() && task.sweep.is_none()
-        {
-            task.plan.limit = Limit::Count(corpus.lines());
-        }
-        let is_repeated = !matches!(task.plan.limit, Limit::Count(count) if count <= corpus.lines());
-        if input.file.is_some()
-            && is_repeated
-            && !args.print
-            && corpus.body_bytes(0, corpus.lines()) < SMALL_FILE_BYTES
-        {
-            static WARNED: Once = Once::new();
-            WARNED.call_once(|| note(&format!("warning: {SMALL_FILE_WARNING}")));
-            task.about.insert("small_file_repeated".to_owned(), true.into());
-        }
-        task.plan.corpus = Some(Arc::new(corpus));
-    }
-    if args.form != Form::Ndjson {
-        let corpus =
-            task.plan.corpus.clone().ok_or("--form holds at most 1 GiB in memory; use a part of the file")?;
-        let batch = length.count.unwrap_or(u64::MAX).min(args.batch.into());
-        task.plan.shipper = Some(Arc::new(Shipper::prepare(args.form, &args.stream, corpus, batch)?));
-        let name = clap::ValueEnum::to_possible_value(&args.form);
-        task.about.extend(name.map(|name| ("form".to_owned(), name.get_name().into())));
-    }
-    match &input.file {
-        Some(file) => describe_input(&mut task, "file", file.display().to_string()),
-        None => describe_input(
-            &mut task,
-            "shape",
-            format!("{:?}", input.shape.unwrap_or_default()).to_lowercase(),
-        ),
-    }
-    if input.keyed {
-        task.about.insert("keyed".to_owned(), true.into());
-    } else {
-        task.plan.stream = Some(args.stream.clone());
-        task.about.shift_remove("prefix");
-        task.about.insert("stream".to_owned(), args.stream.to_string().into());
-    }
-    add_footprint(&mut task, &args.footprint)?;
-    if args.fleet {
-        task.plan.connections = common.connections.map_or(fleet::BUSY_SENDERS, usize::from);
-        task.about.insert("connections".to_owned(), task.plan.connections.into());
-        task.about.insert("fleet".to_owned(), true.into());
-        task.quiet_senders = Some(Box::new(fleet::quiet_senders(&task)?));
-    }
-    if let Some(query) = args.searches.query() {
-        if task.sweep.is_some() {
-            return Err(
-                "--query cannot be used with --sweep: check --url finds the highest rate beside a query"
-                    .to_owned(),
-            );
-        }
-        task.about.extend([
-            ("query".to_owned(), query.text.as_str().into()),
-            ("query_rate".to_owned(), query.rate.into()),
-        ]);
-        task.query = Some(query);
     }
     Ok(task)
 }
@@ -423,80 +323,6 @@ fn records(common: &Common, workload: Workload, values: &Values) -> Result<Recor
     Ok(records)
 }
 
-fn about(name: &str, common: &Common, plan: &Plan) -> Map<String, Json> {
-    let mut about = Map::new();
-    let mut say = |key: &str, value: Json| _ = about.insert(key.to_owned(), value);
-    say("command", name.into());
-    say("url", common.urls().join(",").into());
-    let spawn = &common.spawn;
-    let of_spawn = [
-        ("spawn", spawn.members.map(Json::from)),
-        ("profile", spawn.profile.clone().map(Json::from)),
-        ("rtt_us", spawn.rtt.map(|rtt| Json::from(rtt.as_micros() as u64))),
-        ("fault", spawn.fault.map(|fault| Json::from(fault.to_string()))),
-    ];
-    for (key, value) in of_spawn.into_iter().filter_map(|(key, value)| Some((key, value?))) {
-        say(key, value);
-    }
-    if plan.leader_aware {
-        say("leader_aware", true.into());
-    }
-    say("connections", plan.connections.into());
-    say("threads", plan.threads.into());
-    if plan.protocol == Protocol::Grpc {
-        say("protocol", "grpc".into());
-    }
-    match plan.http {
-        Http::One { depth: 1 } => say("http", "1.1".into()),
-        Http::One { depth } => {
-            say("http", "1.1".into());
-            say("pipeline", depth.into());
-        }
-        Http::Two { streams } => {
-            say("http", "2".into());
-            say("streams", streams.into());
-        }
-    }
-    match plan.pace {
-        None => say("loop", "closed".into()),
-        Some(pace) => {
-            say("loop", "open".into());
-            say("rate", pace.rate.into());
-            let arrivals = if pace.arrivals == Arrivals::Poisson { "poisson" } else { "constant" };
-            say("arrivals", arrivals.into());
-        }
-    }
-    if !plan.warmup.is_zero() {
-        say("warmup_secs", plan.warmup.as_secs_f64().into());
-    }
-    say("keys", plan.records.keys.order().to_string().into());
-    say("key_space", plan.records.keys.space().into());
-    if !plan.records.keys.prefix().is_empty() {
-        say("prefix", plan.records.keys.prefix().into());
-    }
-    say("key_bytes", common.choice.key_bytes.into());
-    let sizes = plan.records.values.sizes;
-    say("value_bytes", if sizes.min == sizes.max { sizes.min.into() } else { sizes.to_string().into() });
-    match plan.workload {
-        Workload::Bulk { records, format } => {
-            say("batch", records.into());
-            say("format", if format == Format::Ndjson { "ndjson" } else { "binary" }.into());
-        }
-        Workload::File { records, .. } => say("batch", records.into()),
-        Workload::Mixed { read_ratio } => say("read_ratio", read_ratio.into()),
-        Workload::Cas { create_only } => say("create_only", create_only.into()),
-        Workload::Put | Workload::Get => {}
-    }
-    if !plan.read_query.is_empty() {
-        say("consistency", plan.read_query.trim_start_matches("?consistency=").into());
-    }
-    say("seed", plan.seed.into());
-    if let Some(journal) = &plan.journal {
-        say("journal", journal.display().to_string().into());
-    }
-    about
-}
-
 /// Adds connections until they carry `rate` requests a second that each take `latency`, within what one process can well open.
 /// Returns whether it added any.
 pub fn add_connections(plan: &mut Plan, rate: f64, latency: Duration) -> bool {
@@ -544,129 +370,4 @@ fn add_footprint(task: &mut Task, footprint: &Footprint) -> Result<(), String> {
 }
 
 #[cfg(test)]
-mod tests {
-    use clap::Parser;
-
-    use super::*;
-    use crate::args::Cli;
-
-    fn task_of(arguments: &str) -> Result<Task, String> {
-        let arguments = std::iter::once("scribe-loadgen").chain(arguments.split(' '));
-        super::task_of(&Cli::try_parse_from(arguments).map_err(|error| error.to_string())?.command)
-    }
-
-    #[test]
-    fn plans_have_their_defaults() {
-        let bulk = task_of("bulk --count 10 --keys uniform").unwrap().plan;
-        assert_eq!((bulk.connections, bulk.limit, bulk.records.keys.space()), (4, Limit::Count(10), 10));
-        let get = task_of("get --consistency lease").unwrap().plan;
-        assert_eq!((get.connections, get.records.keys.space()), (64, KEY_SPACE_DEFAULT));
-        assert_eq!(get.records.keys.order(), Order::Uniform);
-        let lease = "?consistency=lease";
-        assert_eq!((get.read_query.as_str(), get.limit), (lease, Limit::Time(DURATION_DEFAULT)));
-        let connections = |words| task_of(words).unwrap().plan.connections;
-        assert_eq!(
-            ["bulk --rate 42", "bulk --rate 1", "bulk --rate 42 --connections 2"].map(connections),
-            [42, 4, 2]
-        );
-        let sweep = task_of("put --sweep").unwrap();
-        assert_eq!(sweep.plan.limit, Limit::Time(STEP_DEFAULT));
-        let file = task_of("bulk --file f").unwrap().plan;
-        assert_eq!(file.limit, Limit::File);
-        assert!(matches!(file.workload, Workload::File { again: false, .. }));
-        let file = task_of("bulk --file f --count 7").unwrap().plan;
-        assert!(matches!(file.workload, Workload::File { again: true, records_max: Some(7), .. }));
-        let two =
-            task_of("put --url http://127.0.0.1:1,http://127.0.0.1:2 --url http://127.0.0.1:3").unwrap();
-        assert_eq!(two.plan.targets.len(), 3);
-    }
-
-    #[test]
-    fn a_drill_outlasts_its_fault_and_has_no_server_before_its_own() {
-        let plan = task_of("put --spawn 3 --fault pause-leader@10s").unwrap().plan;
-        assert_eq!((plan.limit, plan.targets.len()), (Limit::Time(Duration::from_secs(20)), 0));
-    }
-
-    #[test]
-    fn generated_keys_have_a_prefix_unless_it_is_empty() {
-        let prefix = |words| task_of(words).unwrap().about.get("prefix").cloned();
-        for words in ["put", "bulk", "get", "mixed", "cas", "events --keyed --count 1"] {
-            assert_eq!(prefix(words), Some("loadgen-".into()), "{words}");
-        }
-        assert_eq!(["put --prefix=", "events --count 1", "bulk --file f"].map(prefix), [None, None, None]);
-        let mut body = Vec::new();
-        task_of("events --keyed --count 1").unwrap().plan.corpus.unwrap().body(0, 1, &mut body);
-        assert!(body.starts_with(br#"{"key":"loadgen-0/00000000""#));
-    }
-
-    #[test]
-    fn a_fleet_has_a_quiet_sender_for_four_busy_ones() {
-        let shape = |plan: &Plan| (plan.connections, plan.workload.batch(), plan.limit);
-        let fleet = task_of("events --fleet --count 800").unwrap();
-        assert_eq!(
-            (shape(&fleet.plan), fleet.about["shape"].as_str()),
-            ((64, 100, Limit::Count(800)), Some("audit"))
-        );
-        assert_eq!(shape(&fleet.quiet_senders.unwrap().plan), (16, 1, Limit::Count(2)));
-        let quiet =
-            task_of("events --fleet --count 9 --connections 8 --batch 3 --rate 40").unwrap().quiet_senders;
-        let quiet = quiet.unwrap().plan;
-        assert_eq!((shape(&quiet), quiet.pace.unwrap().rate), ((2, 1, Limit::Count(1)), 10.0));
-    }
-
-    #[test]
-    fn what_does_not_go_together_is_said() {
-        for (bad, part) in [
-            ("put --value-bytes 99999999999", "64 MiB"),
-            ("put --url ftp://h", "ftp"),
-            ("bulk --batch 4000000", "--batch"),
-            ("put --key-bytes 0", "--key-bytes"),
-            ("put --pipeline 2 --http 2", "--streams"),
-            ("put --prefix a?b", "letters"),
-            ("put --prefix ab --key-bytes 1023", "1024"),
-            ("events --prefix a", "--stream"),
-            ("put --spawn 3 --url http://127.0.0.1:1", "--url"),
-            ("put --fault kill-leader@1s --url http://127.0.0.1:1", "--url"),
-            ("put --profile low-disk", "--spawn"),
-            ("put --spawn 1 --rtt 5ms", "--spawn 3"),
-            ("put --spawn 2 --fault kill-leader@1s", "--spawn 3"),
-            ("put --spawn 3 --fault kill-leader", "kill-leader@TIME"),
-            ("put --spawn 3 --fault kill-leader@5s --duration 5", "--duration"),
-            ("put --spawn 3 --fault kill-leader@5s --sweep", "--sweep"),
-            ("bulk --spawn 3 --fault kill-leader@5s --lasting", "--fault"),
-            ("put --streams 2", "--http 2"),
-            ("put --arrivals poisson", "--rate"),
-            ("put --sweep --verify", "--sweep"),
-            ("put --sweep --report x.html", "--report"),
-            ("put --sweep --from 10 --to 5", "--to"),
-            ("put --sweep --rate 5", "--rate"),
-            ("put --from 5", "--sweep"),
-            ("put --failed-max 101", "percentage"),
-            ("events --query {} --sweep", "check --url"),
-            ("put --count 5 --duration 5", "--duration"),
-            ("put --rate 0", "requests a second"),
-            ("put --http 3", "3"),
-            ("bulk --file f --sweep", "--file"),
-            ("bulk --file f --format ndjson", "--format"),
-            ("bulk --file f --count 5 --warmup 1", "--warmup"),
-            ("events --keyed --verify", "--verify"),
-            ("events --values", "--file"),
-            ("events --form loki --keyed", "--keyed"),
-            ("events --form event-list --shape text --count 1", "only JSON"),
-            ("bulk --storage --warmup 1", "--warmup"),
-            ("get --leader-aware", "any node"),
-            ("get --journal j", "--journal"),
-            ("mixed --read-ratio 1.5", "0 to 1"),
-        ] {
-            let why = task_of(bad).err().unwrap_or_else(|| panic!("{bad} was taken"));
-            assert!(why.contains(part), "{bad}: {why}");
-        }
-    }
-
-    #[test]
-    fn filling_writes_every_key_once_whatever_the_order() {
-        let task = task_of("get --keys zipfian --key-space 100 --fill").unwrap();
-        let plan = filling(&task.plan);
-        assert_eq!((plan.limit, plan.records.keys.of_write(99)), (Limit::Count(100), 99));
-    }
-}
+mod tests;
