@@ -9,6 +9,7 @@
 //! NDJSON pass through as the server wrote them. `partition` keeps a folder of Parquet up to date instead.
 
 mod column_types;
+mod content;
 mod defaults;
 mod evidence;
 mod format;
@@ -45,10 +46,11 @@ use types::plural::counted;
 
 use self::{
     column_types::NamedType,
+    content::Content,
     defaults::warn_of_defaults,
     evidence::EvidenceArgs,
     format::{FileFormat, Layout},
-    output::{Content, Output, Target, open_part, unwritable},
+    output::{Output, Target, open_part, unwritable},
     source::each_batch,
 };
 use super::{
