@@ -71,40 +71,40 @@ pub struct Vitals {
     pub trouble: Option<String>,
     /// One past the last log entry that it has applied.
     pub applied: u64,
-    /// How far that is behind the cluster; nothing from a version that does not tell.
+    /// How far that is behind the cluster.
     pub lag_ms: Option<u64>,
     /// Progress, while the member fetches segments.
     pub catching_up: Option<CatchingUp>,
-    /// What its own clock shows; nothing from a version that does not tell.
+    /// What its own clock shows.
     pub clock_ms: Option<TimestampMs>,
     /// Why it takes no writes; nothing while it does.
     pub no_writes: Option<Trouble>,
     /// Why it cannot archive; nothing while it can, or is not to.
     pub no_archive: Option<Trouble>,
-    /// Where it archives, and what it has seen there; nothing from a version that does not tell.
+    /// Where it archives, and what it has seen there; nothing from a member of 0.1.6.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub archive: Option<ArchiveReport>,
-    /// How long ago it last proved that it can write to its archive; nothing after a failure, and from a version that does not tell.
+    /// How long ago it last proved that it can write to its archive; nothing after a failure.
     pub archive_written_ms_ago: Option<u64>,
     /// Whether it leads and cannot archive, so that the other voters should try a write.
     pub seeks_archive_writer: bool,
     /// Always true. A member of 0.1.6 sends no promotion to a leader that does not say so.
     pub promotes_by_id: bool,
-    /// What is free on the disk of its log; nothing from a version or a system that does not tell.
+    /// What is free on the disk of its log; nothing from a system that does not tell.
     pub disk_free_bytes: Option<u64>,
     /// While it leads: the newest checkpoints that witnesses have cosigned.
     pub cosigned: Vec<String>,
-    /// Whether it asks clients for credentials; nothing while it starts, and from a version that does not tell.
+    /// Whether it asks clients for credentials; nothing while it starts.
     pub authentication: Option<bool>,
     /// One past the last record that it has applied; 0 while it starts.
     pub records: u64,
-    /// The member's second port for clients; nothing without one, while it starts, and from a version that does not tell.
+    /// The member's second port for clients; nothing without one, and while it starts.
     pub grpc_port: Option<u16>,
-    /// While it leads: how far ledger time is ahead of its clock; nothing from a version that does not tell.
+    /// While it leads: how far ledger time is ahead of its clock.
     pub ledger_offset_ms: Option<i64>,
     /// The version of its program.
     pub version: Option<String>,
-    /// Its profile and settings; nothing while it starts, and from a version that does not tell.
+    /// Its profile and settings; nothing while it starts.
     pub tuning: Option<Tuning>,
     /// The [segment size](super::raise) that it would have the ledger raised to, if any.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -221,7 +221,7 @@ const fn step_of(id: SegmentId, stage: Stage) -> Step {
     }
 }
 
-/// Whether a member needs no object of this segment from before `removal`. One of 0.1.2 reports only `cleared`.
+/// Whether a member needs no object of this segment from before `removal`.
 fn has_left(report: &RetentionReport, id: SegmentId, removal: Option<u64>) -> bool {
     let range = report.unfinished.get(report.unfinished.partition_point(|[_, end]| *end <= id.0));
     removal <= report.cleared || removal <= report.reached && range.is_none_or(|[start, _]| id.0 < *start)
