@@ -22,7 +22,7 @@ use std::{
     path::{Path, PathBuf},
     sync::{
         Arc,
-        atomic::{AtomicU64, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     },
     time::Duration,
 };
@@ -37,6 +37,7 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
 use super::{
+    layout,
     name::Name,
     store::{
         Body, Object, PAGE_NAMES_MAX, PIECE_BYTES, Page, Put, RANGE_BYTES_MAX, Result, SMALL_BYTES_MAX,
@@ -70,6 +71,8 @@ pub struct DirectoryStore {
     next: AtomicU64,
     /// Directories that are there and without what an earlier life left behind.
     prepared: Mutex<BTreeSet<PathBuf>>,
+    /// Whether the archive's marker has been read here. From then on, no folder is made where the marker is missing.
+    was_marked: AtomicBool,
 }
 
 impl DirectoryStore {
@@ -84,6 +87,7 @@ impl DirectoryStore {
             unfinished: format!("{UNFINISHED}{owner}-"),
             next: AtomicU64::new(0),
             prepared: Mutex::default(),
+            was_marked: AtomicBool::new(false),
         }
     }
 
@@ -98,6 +102,10 @@ impl DirectoryStore {
         if prepared.contains(dir) {
             return Ok(());
         }
+        // The root is exempt, because a new archive begins with its marker there.
+        if dir != self.root && self.was_marked.load(Relaxed) {
+            self.check_marked()?;
+        }
         self.io.create_dir_all(dir)?;
         for name in self.io.list(dir)? {
             if name.starts_with(&self.unfinished) {
@@ -109,6 +117,17 @@ impl DirectoryStore {
         self.io.sync_dir(dir)?;
         prepared.insert(dir.to_path_buf());
         Ok(())
+    }
+
+    /// Writers check the marker before they begin. A volume that goes away after that must not leave the rest of their upload
+    /// on the disk below it. Blocks.
+    fn check_marked(&self) -> io::Result<()> {
+        match self.io.open(&self.path(&layout::marker()), OpenMode::Read) {
+            Err(error) if error.kind() == ErrorKind::NotFound => {
+                Err(io::Error::other(format!("the archive's marker {} has disappeared", layout::marker())))
+            }
+            opened => opened.map(drop),
+        }
     }
 
     /// Writes a body to a new file beside `path`, unless it is one on this file system, and syncs it. Its name. Blocks.
@@ -263,6 +282,7 @@ impl DirectoryStore {
             return Err(StoreError::new(Trouble::Broken, what));
         };
         let bytes = self.read(name, 0, bytes)?;
+        self.was_marked.fetch_or(*name == layout::marker(), Relaxed);
         Ok(Object { version: version_of(&bytes), bytes })
     }
 
@@ -462,5 +482,36 @@ impl Store for DirectoryStore {
             };
             without_blocking_others(HEAVY_BYTES, swap)
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use base::sim::{SimIo, SimRng, runtime};
+    use types::SegmentId;
+
+    use super::*;
+    use crate::archive::{Epoch, LedgerId, probe::probe};
+
+    /// The first upload after a start made its folders on the disk below, and the segment counted as archived.
+    #[test]
+    fn an_upload_fails_if_the_volume_has_gone_since_the_marker_was_read() {
+        runtime(1).block_on(async {
+            let (io, ledger, rng) = (Arc::new(SimIo::new(1)), LedgerId([1; 16]), SimRng::new(1));
+            let store = DirectoryStore::new(io.clone(), Path::new("/archive"), 1);
+            probe(&store, ledger, &rng).await.unwrap();
+            io.remove(&store.path(&layout::marker())).unwrap();
+
+            let name = layout::entry(Epoch::FIRST, SegmentId(0));
+            let upload = || store.put_once(&name, Bytes::from_static(b"entry").into());
+            let error = upload().await.unwrap_err();
+            assert_eq!(error.trouble(), Trouble::Away);
+            assert!(error.to_string().contains("ledger.id has disappeared"), "{error}");
+            assert_eq!(store.head(&name).await.unwrap_err().trouble(), Trouble::NotFound);
+
+            // An operator may still begin a new archive in that place.
+            probe(&store, ledger, &rng).await.unwrap();
+            assert_eq!(upload().await.unwrap(), Put::Created);
+        });
     }
 }
