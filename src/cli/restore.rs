@@ -245,6 +245,11 @@ pub(super) fn run<W: Write>(
             }
             if losses.iter().any(|loss| !loss.keyed.is_empty()) {
                 printer.text(&format!("  {KEYED_LOSS}; all API keys in the ledger are revoked\n"))?;
+            } else if !args.revoke_access {
+                printer.text(&format!(
+                    "  any API key that was revoked after {} works again: revoke it once more\n",
+                    Iso(report.last_timestamp_ms)
+                ))?;
             }
             if let Some(secs) = written_lately(&report, real_env().clock.now_ms()) {
                 printer.text(&format!(

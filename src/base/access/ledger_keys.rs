@@ -93,6 +93,8 @@ struct Version {
 pub struct LedgerKeys {
     shards: Box<[ArcSwap<BTreeMap<KeyId, Version>>]>,
     revoked_below: AtomicU64,
+    /// One past the newest record that revokes a key or gives it an expiry.
+    withdrawals_end: AtomicU64,
     /// How many records were fed.
     changes: AtomicU64,
     /// Up to two names that keys had after so many changes.
@@ -104,6 +106,7 @@ impl Default for LedgerKeys {
         Self {
             shards: (0..SHARDS).map(|_| ArcSwap::default()).collect(),
             revoked_below: AtomicU64::new(0),
+            withdrawals_end: AtomicU64::new(0),
             changes: AtomicU64::new(0),
             names: ArcSwap::default(),
         }
@@ -121,6 +124,9 @@ impl LedgerKeys {
         let key = serde_json::from_slice(value).ok().and_then(|record: KeyRecord| {
             Some(Arc::new(LedgerKey { id, seq, identity: Arc::new(record.identity(id).ok()?), record }))
         });
+        if key.as_ref().is_none_or(|key| key.record.expires_ms.is_some()) {
+            self.withdrawals_end.fetch_max(seq.0 + 1, SeqCst);
+        }
         self.shard(id).rcu(|versions| {
             let mut versions = BTreeMap::clone(versions);
             if versions.get(&id).is_none_or(|known| known.seq < seq) {
@@ -129,6 +135,12 @@ impl LedgerKeys {
             versions
         });
         self.changes.fetch_add(1, SeqCst);
+    }
+
+    /// Whether a record from this position on revokes a key or gives it an expiry, as a rotation does.
+    #[must_use]
+    pub fn has_withdrawal_from(&self, seq: Seq) -> bool {
+        self.withdrawals_end.load(SeqCst) > seq.0
     }
 
     /// Whether a key that is not revoked has another name than this.
