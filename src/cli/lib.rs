@@ -231,7 +231,7 @@ enum Call {
     Erase(erase::EraseArgs),
     /// Show the node's role, record counts and write queues.
     Status,
-    /// Run a health check, and show any trouble with the archive; exits 1 if the node is not ready.
+    /// Run a health check, and show any trouble; exits 1 if the node is not ready.
     Health,
     /// Show the status of each cluster member, as this node sees it.
     ClusterStatus,

@@ -42,13 +42,9 @@ impl<W: Write> Printer<W> {
         self.members(status)
     }
 
-    /// A node with trouble in its archive or its table of retries serves, but a table does not call it ok.
+    /// A node in trouble may serve, but a table does not call it ok.
     pub(crate) fn health(&mut self, mut health: Json) -> io::Result<()> {
-        let mut checks = ["archive", "idempotency"].into_iter().filter_map(|name| health[name].as_str());
-        let trouble = checks.find(|check| !["ok", "off", "starting"].contains(check));
-        if let Some(trouble) = trouble.filter(|_| self.format() == Format::Table) {
-            // Its own row has the details.
-            let headline = trouble.split_once(": ").map_or(trouble, |(headline, _)| headline);
+        if let Some(headline) = worst_trouble(&health).filter(|_| self.format() == Format::Table) {
             let serves = if health["writes"]["reason"] == "other-ledger" { "running" } else { "serving" };
             health["status"] = format!("{serves}, but {headline}").into();
         }
@@ -136,6 +132,20 @@ impl<W: Write> Printer<W> {
     }
 }
 
+/// The headline for the worst trouble of a ready node. The trouble's own row has the details.
+fn worst_trouble(health: &Json) -> Option<&str> {
+    let failing = |name: &str| {
+        let check = health[name].as_str().filter(|check| !["ok", "off", "starting"].contains(check))?;
+        check.split(": ").next()
+    };
+    let is_damaged = health["integrity"].as_str().is_some_and(|summary| summary.starts_with("damaged"));
+    failing("archive")
+        .or(is_damaged.then_some("records are damaged"))
+        .or((health["writes"]["accepted"] == false).then_some("writes are refused"))
+        .or(failing("idempotency"))
+        .or(failing("clock").and(Some("a clock is wrong")))
+}
+
 /// Work with the archive that takes longer than this is said to hang.
 const ARCHIVE_BUSY_SECS_MAX: u64 = 600;
 
@@ -219,6 +229,29 @@ mod tests {
                 "segments whose objects are missing or damaged: 3, 7"
             ]
         );
+    }
+
+    #[test]
+    fn health_is_not_ok_with_damage_refused_writes_or_a_wrong_clock() {
+        let well = serde_json::json!({
+            "writes": { "accepted": true }, "clock": "ok", "idempotency": "ok", "archive": "off",
+            "integrity": "not verified: the scrub has not completed its first pass",
+        });
+        assert_eq!(worst_trouble(&well), None);
+        for (path, value, headline) in [
+            ("/archive", Json::from("the archive is away: timed out"), "the archive is away"),
+            (
+                "/integrity",
+                "damaged and not repaired: 1 segment on this member".into(),
+                "records are damaged",
+            ),
+            ("/writes/accepted", false.into(), "writes are refused"),
+            ("/clock", "this node's clock is 9 s ahead".into(), "a clock is wrong"),
+        ] {
+            let mut health = well.clone();
+            *health.pointer_mut(path).unwrap() = value;
+            assert_eq!(worst_trouble(&health), Some(headline));
+        }
     }
 
     #[test]
