@@ -14,7 +14,6 @@ import sys
 import tempfile
 from collections import Counter
 from collections.abc import Callable
-from contextlib import ExitStack
 from datetime import datetime, timezone
 from functools import partial
 from pathlib import Path
@@ -61,7 +60,7 @@ INGESTION = {
     "cpu_us": "ingestion: µs of CPU an event",
     "kept": "bytes kept an event",
     "archived": "bytes in the archive an event",
-    "written": "bytes written an event",
+    "written": "bytes written an event, lasting",
     "memory": "peak memory of ingestion, MiB",
 }
 # The questions to ClickHouse, and two that suit the way in which these peers store events.
@@ -72,7 +71,7 @@ QUESTIONS = {name: title for name, (title, _, _) in peer_search.QUESTIONS.items(
     "labels": f"a fragment in one of {LABEL_SETS} label sets",
 }
 # A round asks these several times, since their cost is small or depends on what is looked for.
-REPEATS = {"id": 5, "user": 5, "denied": 3}
+REPEATS = {"id": 10, "user": 5, "denied": 3, "fragment": 3, "histogram": 10, "count": 10, "other": 10}
 # The fields that the counts are grouped by.
 GROUPS = {"histogram": [], "count": ["verb"], "other": ["stage"]}
 
@@ -215,30 +214,38 @@ def ask_both(node: ScribeLedger, peer: Store, events: Events, rounds: int) -> di
     return measure(systems, repeats, partial(queries, peer, events, random.Random(1)), rounds)
 
 
-def compare_with(name: str, system: System, program: str, events: Events, rounds: int, data: Path) -> dict[str, Any]:
+def compare_with(
+    name: str, system: System, program: str, events: Events, later: Events, rounds: range, data: Path
+) -> dict[str, Any]:
     """Each round loads a new node and a new peer, which take turns at being first. The last two get the questions."""
     ingestion: dict[str, dict[str, list[float]]] = {figure: {OURS: [], PEER: []} for figure in INGESTION}
-    with ExitStack() as stack:
-        for number in range(rounds):
-            stack.close()
-            (ours,) = stack.enter_context(our_node(data))
-            (theirs,) = stack.enter_context(started(system, program, 1, data))
+    for number in rounds:
+        with our_node(data) as (ours,), started(system, program, 1, data) as (theirs,):
             node = ScribeLedger(*ours, pushed=name == LOKI)
             peer = Loki(*theirs) if name == LOKI else VictoriaLogs(*theirs)
-            for side, store in [(OURS, node), (PEER, peer)][:: -1 if number % 2 else 1]:
-                for figure, value in ingest(store, events, pushed=name == LOKI).items():
+            stores = [(OURS, node), (PEER, peer)][:: -1 if number % 2 else 1]
+            figures = {side: ingest(store, events, pushed=name == LOKI) for side, store in stores}
+            if number == rounds[-1]:
+                cpu_ms = ask_both(node, peer, events, len(rounds))
+            for side, store in stores:
+                # A new node fills a log file in advance, once. A second load shows what each further event costs.
+                figures[side]["written"] = ingest(store, later, pushed=name == LOKI)["written"]
+                for figure, value in figures[side].items():
                     ingestion[figure][side].append(value)
-            print(f"round {number + 1} of {rounds}: loaded {system.title} and a node", file=sys.stderr, flush=True)
-        return {"ingestion": ingestion, "cpu_ms": ask_both(node, peer, events, rounds)}
+        print(f"round {number + 1}: loaded {system.title} and a node", file=sys.stderr, flush=True)
+    return {"ingestion": ingestion, "cpu_ms": cpu_ms}
 
 
 def compare(
-    peers: dict[str, tuple[System, str, str]], file: Path, megabytes: int, rounds: int, data: Path
+    peers: dict[str, tuple[System, str, str]], file: Path, megabytes: int, rounds: int, data: Path, turn: int
 ) -> dict[str, Any]:
     """Compares with each of the peers, which come with their programs and versions."""
     with tempfile.TemporaryDirectory(prefix="scribe-peers-", dir=data) as scratch:
         lines = events_in(file)
-        events = copy_events(lines, megabytes * 1_000_000, Path(scratch, "events.ndjson"), random.Random(1), HOURS)
+        events, later = (
+            copy_events(lines, megabytes * 1_000_000, Path(scratch, f"{seed}.ndjson"), random.Random(seed), HOURS)
+            for seed in (1, 2)
+        )
         return {
             "file": file.name,
             "events": events.count,
@@ -246,7 +253,7 @@ def compare(
             "rounds": rounds,
             "peers": {
                 name: {"title": system.title, "version": version}
-                | compare_with(name, system, program, events, rounds, data)
+                | compare_with(name, system, program, events, later, range(turn, turn + rounds), data)
                 for name, (system, program, version) in peers.items()
             },
         }

@@ -142,7 +142,7 @@ class Comparison:
         return figures
 
 
-def compare(file: Path, workloads: list[str], rounds: int, count: int, data: Path) -> dict[str, Any]:
+def compare(file: Path, workloads: list[str], rounds: int, count: int, data: Path, turn: int) -> dict[str, Any]:
     """Measures each workload in rounds, in which the systems take turns at being first."""
     has_clickhouse = importlib.util.find_spec("chdb") is not None
     results: dict[str, dict[str, list[Figures]]] = {}
@@ -153,13 +153,12 @@ def compare(file: Path, workloads: list[str], rounds: int, count: int, data: Pat
             if has_clickhouse:
                 comparison.write_bodies(workload)
             for number in range(rounds):
-                for name, measure in systems:
+                for name, measure in systems[:: -1 if (turn + number) % 2 else 1]:
                     # What the one before has left to be written must not slow this one down.
                     os.sync()
                     figures = measure(workload)
                     results.setdefault(workload, {}).setdefault(name, []).append(figures)
                     print(f"round {number + 1}, {workload}: {name} {figures['in']:,.0f}/s", file=sys.stderr, flush=True)
-                systems.reverse()
     return {
         "file": file.name,
         "records": comparison.count,

@@ -8,10 +8,13 @@ from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
 
+from asked_node import AskedNode
+from audit_events import STREAM
 from cold_ledger import wait_long
 from local_nodes import Node, cpu_seconds, kernel_figure, leader_first, start_serving, wait_until
 
 from measurements.comparing import Figures, Plan, Rounds, load
+from measurements.ingestion import SAMPLE_SETTINGS
 
 # A new log has a first file of 4 MiB. Once it is past that, its next files are there.
 WARM_LOG_BYTES = 5 << 20
@@ -69,7 +72,9 @@ def cluster_cost(plan: Plan) -> Rounds:
             start_serving(stack, nodes, {"storage.archive_dir": f"{place}/archive"})
             leader = (nodes := leader_first(nodes))[0]
             wait_until("the feature level", lambda: len(set(leader.metrics()["feature_level"].values())) == 1)
-            send = partial(load, "events", "--batch", batch, "--file", plan.events(sample), "--url", leader.url)
+            AskedNode(leader.url, leader.process.pid).set_stream(STREAM, **SAMPLE_SETTINGS[sample])
+            flags = ["--stream", STREAM, "--batch", batch, "--file", plan.events(sample)]
+            send = partial(load, "events", *flags, "--url", leader.url)
             while leader.metrics()["wal"]["written_bytes_total"] < plan.count(WARM_LOG_BYTES):
                 send("--count", plan.count(100_000))
             settle(nodes)

@@ -32,8 +32,12 @@ class Plan:
 
     is_quick: bool
     scratch: Path
+    # How often the run has taken this measurement before.
+    turn: int = 0
     # Each measurement adds the peers that it has run.
     peer_versions: dict[str, str] = field(default_factory=dict)
+    # What a reader has to know about the figures. It is saved with them, so that it stays true of them.
+    conditions: str = ""
 
     @property
     def rounds(self) -> int:
@@ -55,6 +59,10 @@ class Plan:
 
     def compare(self, sides: Mapping[str, Side], measure: Callable[[Side], Figures]) -> Rounds:
         return compare(sides, self.rounds, measure)
+
+    def once(self, sides: Mapping[str, Side], measure: Callable[[Side], Figures]) -> Rounds:
+        """For sizes, which are the same in every round."""
+        return compare(sides, 1, measure)
 
 
 def judge(holds: bool, what: str) -> None:

@@ -17,11 +17,11 @@ from peer_records import CLICKHOUSE
 from peer_search import COLUMNS_TABLE, CSV_FROM_COLUMNS, PARSED, PARSED_COLUMNS, Ask, csv_lines
 from peer_systems import OURS
 
-from measurements.comparing import Settings, chosen
-from measurements.ingestion import hold, new_run
+from measurements.comparing import Plan, Rounds, Settings, chosen
+from measurements.ingestion import Run, hold, new_run
 from measurements.searches import Searches, asked, beside_victorialogs, to_stream
 
-CSV = "an export of five fields as CSV"
+CSV, PARQUET, FOLDER = "an export of five fields as CSV", "as Parquet", "as a folder by day"
 
 
 def export(node: Node, *flags: object) -> tuple[bytes, float]:
@@ -49,13 +49,13 @@ def as_parquet(node: Node, name: str, flags: list[str], *_: str) -> tuple[list[s
     ], seconds
 
 
-def with_nodes(measure: Callable[[Searches, dict[str, Node]], None], shared: Searches) -> None:
+def audit_nodes(shared: Searches) -> dict[str, Node]:
     settings: dict[str, Settings] = {STREAM: {"time_field": TIME_FIELD, "columns": COLUMNS}}
-    with shared.nodes(settings, to_stream(STREAM, shared.audit())) as nodes:
-        measure(shared, nodes)
+    return shared.stack.enter_context(shared.nodes(settings, to_stream(STREAM, shared.audit())))
 
 
-def clickhouse(shared: Searches, nodes: dict[str, Node]) -> None:
+def clickhouse(shared: Searches) -> None:
+    nodes = audit_nodes(shared)
     peer = shared.load_clickhouse("lines", "line String", "LineAsString", shared.audit())
     own_time = "parseDateTime64BestEffort(parsed.1, 6, 'UTC')"
     for statement in (
@@ -75,16 +75,29 @@ def clickhouse(shared: Searches, nodes: dict[str, Node]) -> None:
     hold(*shared.compare(CSV, ordered, CSV_FROM_COLUMNS, 2), OURS, CLICKHOUSE, 4.0)
 
 
-def parquet(shared: Searches, nodes: dict[str, Node]) -> None:
-    node = nodes[""]
+def in_each_form(shared: Searches) -> tuple[Rounds, str]:
+    node = audit_nodes(shared)[""]
     systems: dict[str, Ask] = {
         OURS: partial(as_csv, node),
-        "as Parquet": partial(as_parquet, node, "audit.parquet", []),
-        "as a folder by day": partial(as_parquet, node, "audit", ["--partition", "day"]),
+        PARQUET: partial(as_parquet, node, "audit.parquet", []),
+        FOLDER: partial(as_parquet, node, "audit", ["--partition", "day"]),
     }
-    results, figure = shared.compare(CSV, systems)
-    hold(results, figure, "as Parquet", OURS, 2.0)
-    hold(results, figure, "as a folder by day", OURS, None)
+    return shared.compare(CSV, systems)
+
+
+def parquet(shared: Searches) -> None:
+    results, figure = in_each_form(shared)
+    hold(results, figure, PARQUET, OURS, 2.0)
+    hold(results, figure, FOLDER, OURS, None)
+
+
+def typed_export(plan: Plan) -> Rounds:
+    """The CPU time of an event in an export of five fields: as CSV, as typed Parquet, and as a folder by day."""
+    with ExitStack() as stack:
+        shared = Searches(Run.of(plan), stack)
+        (results, figure), events = in_each_form(shared), sum(body.count(b"\n") for body in shared.audit())
+    sides = {"csv": OURS, "parquet": PARQUET, "folder": FOLDER}
+    return {name: {"cpu_us": [1000 * ms / events for ms in results[side][figure]]} for name, side in sides.items()}
 
 
 def victorialogs(shared: Searches) -> None:
@@ -93,9 +106,9 @@ def victorialogs(shared: Searches) -> None:
 
 
 CASES: dict[str, Callable[[Searches], None]] = {
-    "clickhouse": partial(with_nodes, clickhouse),
+    "clickhouse": clickhouse,
     "victorialogs": victorialogs,
-    "parquet": partial(with_nodes, parquet),
+    "parquet": parquet,
 }
 
 

@@ -1,4 +1,4 @@
-"""The comparisons with other systems, which scripts/peers runs."""
+"""The comparisons with other systems, which scripts/peers runs. The run repeats each, so a load has one round."""
 
 from __future__ import annotations
 
@@ -17,11 +17,12 @@ from peer_systems import OURS
 from measurements.comparing import AUDIT_BYTES, Plan, Rounds, by_figure
 
 AUDIT_EVENT_BYTES = 930
+WRITES = ("--only", "single,single-1")
 
 
-def peers(plan: Plan, *flags: object) -> Any:
+def peers(plan: Plan, *flags: object, rounds: int = 1) -> Any:
     file = plan.scratch / "peers.json"
-    command = [sys.executable, ROOT / "scripts/peers", *flags, "--rounds", plan.rounds, "--json", file]
+    command = [sys.executable, ROOT / "scripts/peers", *flags, "--rounds", rounds, "--turn", plan.turn, "--json", file]
     with subprocess.Popen([str(word) for word in command], stdout=subprocess.DEVNULL) as process:
         try:
             code = process.wait()
@@ -50,7 +51,7 @@ def clickhouse(plan: Plan) -> Rounds:
 
 def searches(plan: Plan) -> Rounds:
     """The CPU time of searches and counts, against ClickHouse."""
-    document = peers(plan, "--search", "--megabytes", plan.count(AUDIT_BYTES // 10**6))
+    document = peers(plan, "--search", "--megabytes", plan.count(AUDIT_BYTES // 10**6), rounds=plan.rounds)
     plan.peer_versions["ClickHouse"] = f"in chdb {document['chdb']}"
     return dict(document["cpu_ms"])
 
@@ -62,11 +63,12 @@ def victorialogs(plan: Plan) -> Rounds:
     # Go records its build settings in the program.
     handicap = " (built without cgo, so with a slower zstd)" if b"CGO_ENABLED=0" in program.read_bytes() else ""
     plan.peer_versions[peer["title"]] = peer["version"] + handicap
+    plan.conditions = "Written bytes are the lasting ones of a second load, since a new node fills a log file ahead."
     return dict(peer["ingestion"] | peer["cpu_ms"])
 
 
 def single_requests(plan: Plan, *flags: object) -> Rounds:
-    document = peers(plan, "--only", "single,single-1,read", "--seconds", plan.secs(3), *flags)
+    document = peers(plan, "--seconds", plan.secs(3), *flags)
     others = [system for name, system in document["systems"].items() if name != OURS]
     plan.peer_versions |= {system["title"]: system["version"] for system in others}
     return {
@@ -76,10 +78,12 @@ def single_requests(plan: Plan, *flags: object) -> Rounds:
 
 
 def keys(plan: Plan) -> Rounds:
-    """Single writes and reads on one node, against etcd and Redis."""
-    return single_requests(plan, "--peers", "etcd,redis")
+    """Single writes on one node against etcd and Redis, and reads against Redis."""
+    # etcd's rate of reads varies fourfold with how its keys were written, and our way of filling it is its worst.
+    writes = single_requests(plan, *WRITES, "--peers", "etcd,redis")
+    return writes | single_requests(plan, "--only", "read", "--peers", "redis")
 
 
 def cluster_keys(plan: Plan) -> Rounds:
-    """Single writes and reads on three members, against etcd."""
-    return single_requests(plan, "--peers", "etcd", "--nodes", 3)
+    """Single writes on three members, against etcd."""
+    return single_requests(plan, *WRITES, "--peers", "etcd", "--nodes", 3)

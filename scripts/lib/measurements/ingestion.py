@@ -16,7 +16,7 @@ from statistics import median
 
 import peer_search
 from asked_node import AskedNode
-from audit_events import HOUR, SELECTOR, START, STREAM, TIME_FIELD
+from audit_events import COLUMNS, HOUR, SELECTOR, START, STREAM, TIME_FIELD
 from cold_ledger import lines_of
 from local_nodes import BIN, Node, new_nodes, old_programs, output_of
 from peer_clickhouse import quoted
@@ -27,7 +27,7 @@ from pod_logs import REQUEST_RECORDS, otlp_requests, small_lines
 from rounds import ratios, spread
 
 from measurements import tables
-from measurements.comparing import Figures, Plan, Rounds, Settings, chosen, compare, judge, load
+from measurements.comparing import QUICK_DIVISOR, Figures, Plan, Rounds, Settings, chosen, compare, judge, load
 from measurements.headline import AUDIT_EVENT_BYTES
 
 SMALL_EVENTS, PUSHED_EVENTS, REQUEST_EVENTS = 200_000, 160_000, 4_096
@@ -41,6 +41,11 @@ OTLP_SETTINGS: Settings = {
 }
 NDJSON_SETTINGS: Settings = {"time_field": "time", "columns": ["service", "level", "user", "path"]}
 LOKI_SETTINGS: Settings = {"time_field": "time"}
+# The same for the samples of `Plan.events`.
+SAMPLE_SETTINGS: dict[str, Settings] = {
+    "small": {"time_field": "time_hour"},
+    "audit": {"time_field": "requestReceivedTimestamp", "columns": [*COLUMNS, "objectRef.namespace"]},
+}
 # The bounds on gains hold against this release. Against a later one, `regressions` judges.
 SLOWER_RELEASE = "0.1.6"
 OLD = " with OLD_BIN"
@@ -83,6 +88,11 @@ class Run:
     place: Path
     builds: dict[str, Path] = field(default_factory=lambda: {"": BIN})
 
+    @classmethod
+    def of(cls, plan: Plan) -> Run:
+        """For the published figures."""
+        return cls(plan.rounds, 1 / QUICK_DIVISOR if plan.is_quick else 1, plan.scratch)
+
     def count(self, full: int) -> int:
         return max(1, round(full * self.scale))
 
@@ -115,6 +125,9 @@ class Run:
         lines = lines_of(self.audit_file())[: self.count(PUSHED_EVENTS)]
         bodies = self.bodies(f"loki-{name}-{len(lines)}", lambda: map(body_of, requests_of(lines)))
         return Sent(bodies, len(lines), LOKI_SETTINGS, content_type, PUSH)
+
+    def loki(self) -> Sent:
+        return self.pushes("protobuf", push_body, PROTOBUF)
 
     def lasting(self, batch: int, settings: Settings, programs: Path) -> Figures:
         with new_nodes(1, programs=programs) as (node,):
@@ -221,10 +234,7 @@ def json_push(lines: list[bytes]) -> bytes:
 
 
 def loki_json(run: Run) -> None:
-    as_json, as_protobuf = (
-        run.pushes("json", json_push, "application/json"),
-        run.pushes("protobuf", push_body, PROTOBUF),
-    )
+    as_json, as_protobuf = run.pushes("json", json_push, "application/json"), run.loki()
     results = run.compare({"Loki's JSON": as_json.cost, "Loki's protobuf": as_protobuf.cost})
     hold(results, CPU, "Loki's JSON", "Loki's protobuf", 1.15)
 

@@ -8,6 +8,7 @@ import time
 from hashlib import sha256
 
 from cold_ledger import Ledger, new_ledger
+from local_nodes import cpu_seconds
 
 from measurements.comparing import Figures, Plan, Rounds, load
 
@@ -26,12 +27,12 @@ def key_proofs(plan: Plan) -> Rounds:
     def measure(is_on: bool) -> Figures:
         with new_ledger({"ledger.key_proofs": is_on}) as ledger:
             node = ledger.node
-            report = load("bulk", "--url", node.url, "--count", records, "--lasting")
-            secs, began = records / report["lasting_records_per_sec"], time.perf_counter()
+            before = cpu_seconds(node)
+            load("bulk", "--url", node.url, "--count", records, "--lasting")
             if is_on:
-                # A map that falls behind would leave its work out of the rate. A proof waits for the map.
+                # A map that falls behind would leave its work out of the figure. A proof waits for the map.
                 proof_of(ledger, "absent")
-            figures = {"rate": records / (secs + time.perf_counter() - began), "peak_mib": node.peak_mib()}
+            figures = {"cpu_us": (cpu_seconds(node) - before) * 1e6 / records, "peak_mib": node.peak_mib()}
             if not is_on:
                 return figures
             sizes_kb, times_ms = [], []

@@ -11,6 +11,8 @@ from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
 
+from asked_node import AskedNode
+from audit_events import STREAM
 from cold_ledger import new_ledger, wait_long
 from local_nodes import (
     BIN,
@@ -27,16 +29,16 @@ from local_nodes import (
 )
 
 from measurements.comparing import Figures, Plan, Rounds, Settings, load, store_events
+from measurements.ingestion import CPU, SAMPLE_SETTINGS, Run, Sent
 
 BULK = "bulk --connections 4 --batch 4096"
-SECURED_LOADS = {"writes": "put --connections 64", "reads": "get --connections 64 --key-space 20000 --fill"}
+# Each load, and what its warm-up does besides.
+SECURED_LOADS = {"writes": ("put", ""), "reads": ("get --key-space 20000", "--fill")}
 # The sample, the number of events, and how they are sent.
 SENT_EVENTS = {
-    "small": ("small", 1_200_000, "--batch 4096"),
-    "audit": ("audit", 500_000, "--batch 500"),
-    "audit-10": ("audit", 300_000, "--batch 10 --connections 64"),
-    "loki": ("audit", 300_000, "--batch 500 --form loki"),
-    "otlp": ("audit", 300_000, "--batch 500 --form otlp"),
+    "small events, 4,096 a request": ("small", 1_200_000, "--batch 4096"),
+    "audit events, 500 a request": ("audit", 500_000, "--batch 500"),
+    "audit events, 10 a request from 64 senders": ("audit", 300_000, "--batch 10 --connections 64"),
 }
 ENVIRONMENTS = {
     "defaults": {},
@@ -78,22 +80,37 @@ def latency(plan: Plan) -> Rounds:
 
 
 def cpu(plan: Plan) -> Rounds:
-    """The CPU time of an event on one node, by its size, its request and its protocol."""
+    """The CPU time of an event on one node, by its size, its request and its protocol, with the advised settings."""
 
-    def measure(side: tuple[str, int, str]) -> Figures:
-        sample, count, flags = side
+    def plain(sample: str, full: int, flags: str) -> Figures:
         with new_ledger() as ledger:
-            server = store_events(ledger.node, plan.events(sample), plan.count(count), *flags.split())["server"]
-            return {"ingest_us": server["cpu_us_per_record"], "convert_us": server["conversion_per_record"]["cpu_us"]}
+            node, events, count = ledger.node, plan.events(sample), plan.count(full)
+            AskedNode(node.url, node.process.pid).set_stream(STREAM, **SAMPLE_SETTINGS[sample])
+            store = partial(store_events, node, events, count, "--stream", STREAM, *flags.split())
+            return {"cpu_us": cpu_us(node, count, store)}
 
-    return plan.compare(SENT_EVENTS, measure)
+    def wrapped(sent: Sent) -> Figures:
+        return {"cpu_us": sent.cost(BIN)[CPU]}
+
+    run = Run.of(plan)
+    protocols = {
+        "audit events by Loki's push, 1,000 a request": run.loki(),
+        "log lines, 512 a request": run.ndjson(),
+        "the same by OTLP, with 8 resource attributes": run.otlp(8),
+        "the same with 24": run.otlp(24),
+    }
+    sides = {name: partial(plain, *how) for name, how in SENT_EVENTS.items()}
+    sides |= {name: partial(wrapped, sent) for name, sent in protocols.items()}
+    return plan.compare(sides, lambda measure: measure())
 
 
 def security_cost(plan: Plan) -> Rounds:
-    """The rate of single requests with API keys, and with TLS as well. Three rounds resolve no bound on it."""
+    """The node's CPU time for a single request with API keys, and with TLS as well."""
+    count = plan.count(150_000)
 
     def measure(side: tuple[str, str]) -> Figures:
-        words, mode = side
+        name, mode = side
+        words, first = (each.split() for each in SECURED_LOADS[name])
         with tempfile.TemporaryDirectory() as directory, ExitStack() as stack:
             place = Path(directory)
             node, settings, flags = Node(place, 1), Settings(), list[object]()
@@ -110,12 +127,13 @@ def security_cost(plan: Plan) -> Rounds:
             # A probe speaks no TLS, and the load generator waits for a leader.
             wait_until("the node listens", lambda: bool(re.search('[" ]ready[" ]', (node.dir / "log").read_text())))
             url = node.url.replace("http", "https") if mode == "tls" else node.url
-            report = load(*words.split(), "--duration", plan.secs(2), "--warmup", 1, "--url", url, *flags)
-            return {"rate": report["records_per_sec"]}
+            send = partial(load, *words, "--connections", 64, "--url", url, *flags)
+            send("--count", count // 5, *first)
+            # Another seed, or the writes would repeat the keys of the warm-up.
+            return {"cpu_us": cpu_us(node, count, partial(send, "--count", count, "--seed", 2))}
 
     modes = ("plain", "keys", "tls")
-    sides = {f"{name} {mode}": (words, mode) for name, words in SECURED_LOADS.items() for mode in modes}
-    return plan.compare(sides, measure)
+    return plan.compare({f"{name} {mode}": (name, mode) for name in SECURED_LOADS for mode in modes}, measure)
 
 
 def cpu_us(node: Node, count: int, work: Callable[[], object]) -> float:

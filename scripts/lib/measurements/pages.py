@@ -19,15 +19,9 @@ from local_nodes import ROOT
 PAGES = ("README.md", "docs/internals/performance.md", "docs/capacity.md")
 BLOCK = re.compile(r"(<!-- generated: (\w+) -->\n).*?(<!-- end -->)", re.S)
 NOTHING = "The published run did not measure this."
+CPU_MS = "CPU ms for "
 SECS_PER_YEAR = 365 * 86_400
-SAMPLES = {"small": "small events", "audit": "audit events"}
-REQUESTS = {
-    "small": "small events, 4,096 a request",
-    "audit": "audit events, 500 a request",
-    "audit-10": "audit events, 10 a request from 64 senders",
-    "loki": "audit events by Loki's push, 500 a request",
-    "otlp": "audit events by OTLP, 500 a request",
-}
+REQUESTS = {"small": "small events, 4,096 a request", "audit": "audit events, 500 a request"}
 Key = TypeVar("Key")
 
 
@@ -83,10 +77,24 @@ class Run:
     def __init__(self, document: dict[str, Any]) -> None:
         self.document, self.measurements = document, document["measurements"]
 
-    def sides(self, measurement: str) -> dict[str, dict[str, list[float]]]:
+    def saved(self, measurement: str) -> Any:
         if measurement not in self.measurements:
             raise NotMeasured
-        return dict(self.measurements[measurement]["rounds"])
+        return self.measurements[measurement]
+
+    def sides(self, measurement: str) -> dict[str, dict[str, list[float]]]:
+        return dict(self.saved(measurement)["rounds"])
+
+    def labels(self, measurement: str) -> dict[str, str]:
+        """For a measurement that names its sides as a table does."""
+        return {side: side for side in self.sides(measurement)}
+
+    def conditions(self, measurement: str) -> str:
+        return str(self.saved(measurement)["conditions"])
+
+    def gaps_secs(self) -> list[int]:
+        """The time from each run of a comparison to its next."""
+        return [gap for each in self.measurements.values() for gap in each["gaps_secs"]]
 
     def rounds(self, path: str) -> list[float]:
         """The path is MEASUREMENT/SIDE/FIGURE."""
@@ -99,9 +107,16 @@ class Run:
     def texts(self, prefix: str, *figures: str) -> list[str]:
         return [number(self.value(f"{prefix}/{figure}")) for figure in figures]
 
+    def noise(self, measurement: str, figure: str) -> str:
+        """A sentence on the side whose rounds differ most."""
+        most = max(
+            max(side[figure]) / min(side[figure]) for side in self.sides(measurement).values() if min(side[figure])
+        )
+        return f"Equal rounds differ by up to {100 * (most - 1):.0f} % in CPU time."
+
 
 class Contest(NamedTuple):
-    """One figure of a node and of a peer. `path` has {} in place of the system's name."""
+    """One figure of a node and of a peer, with a value for each run. `path` has {} in place of the system's name."""
 
     peer: str
     label: str
@@ -111,18 +126,21 @@ class Contest(NamedTuple):
     topic: str
     is_headline: bool = False
 
-    def paths(self) -> tuple[str, str]:
-        return self.path.format("scribe"), self.path.format(self.system)
+    def pairs(self, run: Run) -> list[tuple[float, float]]:
+        """Our figure and the other's in each run, in the order of their ratios."""
+        ours, theirs = (map(rounded, run.rounds(self.path.format(system))) for system in ("scribe", self.system))
+        return sorted(zip(ours, theirs), key=lambda pair: pair[0] / pair[1] if pair[1] else math.inf)
 
-    def winner(self, run: Run) -> str:
-        """A system is better only if each of its rounds is better than each of the other's."""
-        sign = 1 if "/s" in self.label else -1
-        ours, theirs = ([sign * rounded(value) for value in run.rounds(path)] for path in self.paths())
-        return "Scribe Ledger" if min(ours) > max(theirs) else self.peer if min(theirs) > max(ours) else "neither"
+    def wins(self, run: Run) -> tuple[bool, bool]:
+        """Whether the node has won every run, and whether the peer has."""
+        leads = [ours - theirs if "/s" in self.label else theirs - ours for ours, theirs in self.pairs(run)]
+        return min(leads) > 0, max(leads) < 0
 
     def cells(self, run: Run) -> list[str]:
-        ours, theirs = map(run.value, self.paths())
-        return [self.label, number(ours), number(theirs), quotient(ours, theirs), self.winner(run)]
+        pairs = self.pairs(run)
+        middle = pairs[len(pairs) // 2]
+        figures = [f"**{number(value)}**" if won else number(value) for value, won in zip(middle, self.wins(run))]
+        return [self.label, *figures, quotient(*middle)]
 
 
 def with_clickhouse(label: str, workload: str, figure: str, topic: str, is_headline: bool = False) -> Contest:
@@ -137,15 +155,15 @@ EVENTS = [
     with_clickhouse("lasting events/s, 4,096 a request", "events", "in", "ingestion", True),
     with_clickhouse("lasting events/s, 48 MiB a request", "events-large", "in", "very large requests", True),
     with_clickhouse("lasting events/s, if it also hashes and indexes", "equal", "in", "ingestion"),
-    with_clickhouse("CPU µs to ingest an event", "events", "cpu_us", "the CPU time of ingestion"),
+    with_clickhouse("CPU µs to ingest an event", "events", "cpu_us", "ingestion's CPU time"),
     with_clickhouse("bytes kept for an event", "events", "kept", "disk space", True),
     with_clickhouse("events/s of an export as NDJSON", "events", "out", "exports"),
 ]
 # Each question's label and topic.
 QUESTIONS = {
-    "id": ("one id", "finding an id"),
-    "user": ("one user's events", "searches by a field"),
-    "denied": ("the newest 100 denied calls", "finding the newest matches"),
+    "id": ("one id", "id lookups"),
+    "user": ("one user's events", "field searches"),
+    "denied": ("the newest 100 denied calls", "newest matches"),
     "fragment": ("a fragment anywhere", "scans"),
     "histogram": ("an hourly histogram", "histograms"),
     "count": ("a count by a declared column", "counts"),
@@ -153,7 +171,7 @@ QUESTIONS = {
     "csv": ("an export of five fields", "exports"),
 }
 SEARCHES = [
-    Contest("ClickHouse", f"CPU ms for {label}{how}", f"searches/{name}/{{}}", system, topic + source)
+    Contest("ClickHouse", f"{CPU_MS}{label}{how}", f"searches/{name}/{{}}", system, topic + source)
     for system, how, source, names in [
         ("clickhouse", "", "", ["id", "user", "denied", "fragment", "histogram", "other"]),
         ("clickhouse-columns", ", against typed columns", " from typed columns", ["count", "csv"]),
@@ -161,13 +179,23 @@ SEARCHES = [
     for name, (label, topic) in QUESTIONS.items()
     if name in names
 ]
+NUMBERS = [
+    Contest("ClickHouse", f"{CPU_MS}{label}", f"numbers/{name}/{{}}", "clickhouse", topic, name == "average")
+    for name, label, topic in [
+        ("average", "averages by service", "averages"),
+        ("p99", "the p99 by service", "quantiles"),
+        ("top", "the top five users", "top lists"),
+        ("count", "a count by level", "counts from typed columns"),
+        ("minutes", "that count for each minute", "counts from typed columns"),
+    ]
+]
 LOG_STORES = [
-    with_log_store("CPU µs to ingest an event", "cpu_us", "the CPU time of ingestion", True),
+    with_log_store("CPU µs to ingest an event", "cpu_us", "ingestion's CPU time", True),
     with_log_store("bytes kept for an event", "kept", "disk space"),
     with_log_store("bytes written for an event", "written", "disk traffic"),
     with_log_store("peak MiB of memory", "memory", "memory"),
     *(
-        with_log_store(f"CPU ms for {label}", name, topic, name == "other")
+        with_log_store(f"{CPU_MS}{label}", name, topic, name == "other")
         for name, (label, topic) in QUESTIONS.items()
         if name != "count"
     ),
@@ -186,17 +214,19 @@ KEYS = [
             ("read", "reads/s, 64 connections", "reads"),
         ]
     )
-    # etcd's rate of reads varies fourfold with how its keys were written, and our way of filling it is its worst.
     if (peer, workload) != ("etcd", "read")
 ]
-CONTESTS = [*EVENTS, *SEARCHES, *LOG_STORES, *KEYS]
+CONTESTS = [*EVENTS, *SEARCHES, *NUMBERS, *LOG_STORES, *KEYS]
 
 
 def comparison(run: Run, contests: list[Contest]) -> str:
     rows = labelled({each: each.peer for each in contests}, lambda each: each.cells(run))
     if len({each.peer for each in contests}) > 1:
-        return table(["against", "figure", "Scribe Ledger", "the other", "ratio", "better"], rows, (0, 1, 5))
-    return table(["figure", "Scribe Ledger", contests[0].peer, "ratio", "better"], [row[1:] for row in rows], (0, 4))
+        return table(["against", "figure", "Scribe Ledger", "the other", "ratio"], rows, (0, 1))
+    # A unit that all rows share stands above them.
+    unit = CPU_MS if all(each.label.startswith(CPU_MS) for each in contests) else ""
+    head = [unit.strip() or "figure", "Scribe Ledger", contests[0].peer, "ratio"]
+    return table(head, [[label.removeprefix(unit), *cells] for _, label, *cells in rows])
 
 
 def listing(words: list[str]) -> str:
@@ -207,11 +237,13 @@ def headline(run: Run) -> str:
     host, losses = run.document["machine"], dict[str, dict[str, None]]()
     for each in CONTESTS:
         with suppress(NotMeasured):
-            if each.winner(run) == each.peer:
+            if each.wins(run)[1]:
                 losses.setdefault(each.peer, {})[each.topic] = None
-    where = f"One node shares {host['cores']} cores ({host['cpu']}) with the client, and takes Kubernetes audit events"
+    where = f"One node shares {host['cores']} cores ({host['cpu']}) with its client."
+    times = "separate runs" if run.gaps_secs() else "rounds"
+    rule = f"Each row is the middle of three {times}. A bold figure won all three."
     parts = [
-        paragraph(f"{where} or values of 100 bytes. Each figure is the median of three rounds."),
+        paragraph(f"{where} Ingestion is of Kubernetes audit events. {rule}"),
         comparison(run, [each for each in CONTESTS if each.is_headline]),
         paragraph(" ".join(f"**{peer} is better** for {listing(list(topics))}." for peer, topics in losses.items())),
     ]
@@ -221,12 +253,14 @@ def headline(run: Run) -> str:
 def machine(run: Run) -> str:
     document, host = run.document, run.document["machine"]
     peers = {name: version for each in run.measurements.values() for name, version in each["peers"].items()}
+    gaps = run.gaps_secs()
     return paragraph(
         f"All figures are of commit `{document['commit'][:8]}`, measured on "
         f"{document['date']}. The machine has **{host['cores']} cores ({host['cpu']})** "
         f"{'with' if host['has_sha'] else 'without'} SHA instructions, and {host['memory_gib']} GiB of memory. Its "
         f"disk ({host['file_system']}) takes {document['sync_us']:,} µs for a durable write of 4 KiB."
         + (f" The peers are {listing([' '.join(peer) for peer in sorted(peers.items())])}." if peers else "")
+        + (f" The runs of a comparison began at least {min(gaps) / 60:.1f} minutes apart." if gaps else "")
     )
 
 
@@ -244,7 +278,9 @@ def failover(run: Run) -> str:
 def many_cores(run: Run) -> str:
     cores = list(run.sides("many-cores"))
     rates = [number(run.value(f"many-cores/{count}/rate"), 2) for count in cores]
-    return table(["simulated cores", *cores], [["sealed events a second, simulated", *rates]])
+    shares = [f"{max(run.rounds(f'many-cores/{count}/archive')) * 100:.0f}" for count in cores]
+    rows = [["sealed events a second, simulated", *rates], ["% of the time that the archive needs, at worst", *shares]]
+    return table(["simulated cores", *cores], rows)
 
 
 def latency(run: Run) -> str:
@@ -262,21 +298,41 @@ def searches(run: Run) -> str:
     return comparison(run, SEARCHES)
 
 
+def numbers(run: Run) -> str:
+    return comparison(run, NUMBERS)
+
+
 def log_stores(run: Run) -> str:
     archive = number(run.value("victorialogs/archived/scribe"))
-    return f"{comparison(run, LOG_STORES)}\n\nThe node's archive takes another {archive} bytes for an event."
+    more = paragraph(f"The node's archive takes another {archive} bytes for an event. {run.conditions('victorialogs')}")
+    return f"{comparison(run, LOG_STORES)}\n\n{more}"
 
 
 def keys(run: Run) -> str:
     return comparison(run, KEYS)
 
 
+def producers(run: Run) -> str:
+    labels = {"rust": "Rust", "python": "Python", "javascript": "JavaScript"}
+    rows = labelled(labels, lambda language: run.texts(f"producers/{language}", "rate", "cpu_us"))
+    head = f"events of {run.value('producers/rust/bytes'):.0f} bytes from"
+    return table([head, "lasting events/s", "the application's CPU µs for an event"], rows)
+
+
+def typed_export(run: Run) -> str:
+    csv, parquet, folder = (number(run.value(f"typed-export/{form}/cpu_us")) for form in ("csv", "parquet", "folder"))
+    return paragraph(
+        f"An event takes {csv} µs of CPU time as CSV, {parquet} as typed Parquet, and {folder} in a folder by day."
+    )
+
+
 def security(run: Run) -> str:
     def cells(load: str) -> list[str]:
-        return [number(run.value(f"security-cost/{load} {mode}/rate")) for mode in ("plain", "keys", "tls")]
+        return [number(run.value(f"security-cost/{load} {mode}/cpu_us")) for mode in ("plain", "keys", "tls")]
 
-    rows = labelled({"writes": "writes", "reads": "reads"}, cells)
-    return table(["each second, 64 connections", "without either", "API keys", "API keys and TLS"], rows)
+    rows = labelled({"writes": "a write", "reads": "a read"}, cells)
+    head = ["the node's CPU µs, 64 connections", "without either", "API keys", "API keys and TLS"]
+    return f"{table(head, rows)}\n\n{run.noise('security-cost', 'cpu_us')}"
 
 
 def key_proofs(run: Run) -> str:
@@ -284,9 +340,9 @@ def key_proofs(run: Run) -> str:
         on, off = (run.value(f"key-proofs/{side}/{figure}") for side in ("on", "off"))
         return [number(on), number(off), quotient(on, off)]
 
-    rows = labelled({"rate": "lasting keyed records a second", "peak_mib": "peak MiB of memory"}, cells)
+    rows = labelled({"cpu_us": "CPU µs for a record", "peak_mib": "peak MiB of memory"}, cells)
     kb, ms = run.texts("key-proofs/on", "proof_kb", "proof_ms")
-    proof = f"After that load, the median proof has {kb} KB, and takes {ms} ms."
+    proof = paragraph(f"{run.noise('key-proofs', 'cpu_us')} The median proof has {kb} KB, and takes {ms} ms.")
     return f"{table(['key proofs', 'on', 'off', 'ratio'], rows)}\n\n{proof}"
 
 
@@ -303,7 +359,8 @@ def settings(run: Run) -> str:
         "no-huge-pages": "no transparent huge pages",
     }
     rows = labelled(labels, lambda side: run.texts(f"settings/{side}", "cpu_us", "peak_mib", "bytes"))
-    return table(["setting", "CPU µs for an event", "peak MiB of memory", "bytes for an event in segments"], rows)
+    head = ["setting", "CPU µs for an event", "peak MiB of memory", "bytes for an event in segments"]
+    return f"{table(head, rows)}\n\n{run.noise('settings', 'cpu_us')}"
 
 
 def reads(run: Run) -> str:
@@ -311,21 +368,24 @@ def reads(run: Run) -> str:
     return paragraph(f"A request for a key takes {cached} µs of CPU time from the cache, and {uncached} µs without it.")
 
 
+def streams(run: Run) -> str:
+    return paragraph(run.conditions("sizes"))
+
+
 def sizes(run: Run) -> str:
-    rows = labelled(SAMPLES, lambda sample: run.texts(f"sizes/{sample}", "raw", "member", "archive", "tiered"))
+    rows = labelled(
+        run.labels("sizes"), lambda sample: run.texts(f"sizes/{sample}", "raw", "member", "archive", "tiered")
+    )
     return table(["bytes for each event", "as sent", "on a member", "in the archive", "on a tiered member"], rows)
 
 
 def year(run: Run) -> str:
-    def cells(side: tuple[str, int]) -> list[str]:
-        sample, rate = side
+    def cells(sample: str) -> list[str]:
         places = ("member", "archive", "tiered")
-        return [size(run.value(f"sizes/{sample}/{place}") * rate * SECS_PER_YEAR) for place in places]
+        return [size(run.value(f"sizes/{sample}/{place}") * 1_000 * SECS_PER_YEAR) for place in places]
 
-    labels = {(name, rate): f"{rate:,} {SAMPLES[name]} a second" for name in SAMPLES for rate in (100, 2_000, 20_000)}
-    return table(
-        ["after a year, computed", "each member", "the archive", "each tiered member"], labelled(labels, cells)
-    )
+    head = ["a year of 1,000 a second, computed", "each member", "the archive", "each tiered member"]
+    return table(head, labelled(run.labels("sizes"), cells))
 
 
 def expiry(run: Run) -> str:
@@ -342,30 +402,24 @@ def traffic(run: Run) -> str:
         return [number(written), number(125e6 / written, 2), number(sent), number(125e6 / sent, 2)]
 
     head = ["events", "bytes written", "events/s on a disk of 125 MB/s", "bytes sent", "events/s on a link of 1 Gbit/s"]
-    return table(head, labelled({sample: REQUESTS[sample] for sample in SAMPLES}, cells))
+    return table(head, labelled(REQUESTS, cells))
 
 
-def for_each_core(cpu_us: float) -> str:
-    """Half of a core stays free."""
-    return number(0.5e6 / cpu_us, 2)
+def for_each_core(run: Run, measurement: str, where: str, labels: dict[str, str]) -> str:
+    def cells(side: str) -> list[str]:
+        cpu_us = run.value(f"{measurement}/{side}/cpu_us")
+        # Half of a core stays free.
+        return [number(cpu_us), number(0.5e6 / cpu_us, 2)]
+
+    return table([where, "CPU µs for an event", "plan for each core, events/s"], labelled(labels, cells))
 
 
 def cores(run: Run) -> str:
-    def alone(side: str) -> list[str]:
-        ingest, convert = (run.value(f"cpu/{side}/{figure}") for figure in ("ingest_us", "convert_us"))
-        return [number(ingest), number(convert), for_each_core(ingest + convert)]
-
-    head = ["on one node", "CPU µs to ingest", "CPU µs to convert", "plan for each core, events/s"]
-    return table(head, labelled(REQUESTS, alone))
+    return for_each_core(run, "cpu", "on one node", run.labels("cpu"))
 
 
 def member_cores(run: Run) -> str:
-    def cells(sample: str) -> list[str]:
-        cpu = run.value(f"cluster-cost/{sample}/cpu_us")
-        return [number(cpu), for_each_core(cpu)]
-
-    head = ["on the busiest of three members", "CPU µs to ingest and convert", "plan for each core, events/s"]
-    return table(head, labelled({sample: REQUESTS[sample] for sample in SAMPLES}, cells))
+    return for_each_core(run, "cluster-cost", "on the busiest of three members", REQUESTS)
 
 
 def age(run: Run) -> str:
@@ -376,8 +430,9 @@ def age(run: Run) -> str:
 
 
 FUNCTIONS: list[Callable[[Run], str]] = [
-    *(headline, machine, bulk, failover, many_cores, latency, events, searches, log_stores, keys),
-    *(security, key_proofs, scrub, settings, reads, sizes, year, expiry, traffic, cores, member_cores, age),
+    *(headline, machine, bulk, failover, many_cores, producers, typed_export, latency),
+    *(events, searches, numbers, log_stores, keys),
+    *(security, key_proofs, scrub, settings, reads, streams, sizes, year, expiry, traffic, cores, member_cores, age),
 ]
 BLOCKS = {function.__name__: function for function in FUNCTIONS}
 

@@ -82,4 +82,4 @@ def expiry(plan: Plan) -> Rounds:
         count, streams, batch = segment
         return segment_sizes(plan.events("small"), max(plan.count(count), streams * batch), streams, batch)
 
-    return plan.compare(SEGMENTS, measure)
+    return plan.once(SEGMENTS, measure)

@@ -30,7 +30,7 @@ from peer_systems import OURS, find, our_node, started
 from pod_logs import SERVICES, STEP_MICROS, small_lines
 
 from measurements import tables
-from measurements.comparing import AUDIT_BYTES, Rounds, Settings, chosen, missed
+from measurements.comparing import AUDIT_BYTES, Plan, Rounds, Settings, chosen, missed
 from measurements.ingestion import OLD, PUSH, Run, hold, new_run, shown
 
 SMALL_EVENTS, TEXT_EVENTS, OTHER_STREAMS = 1_000_000, 300_000, 6
@@ -176,20 +176,25 @@ def each_build(nodes: Mapping[str, Node], answer: Answer, side: str = OURS) -> d
     return {side + build: timed(asked(node), answer) for build, node in nodes.items()}
 
 
-def typed(
-    what: str,
-    bound: float,
-    logql: str,
-    sql: str,
-    searches: Searches,
-    times: Settings = DAY,
-    form: Callable[[list[str]], list[str]] = rounded,
-) -> None:
+@dataclass
+class Typed:
     """A question about small events of which no column is declared, against ClickHouse's typed columns."""
-    systems = each_build(searches.small_nodes, partial(samples, logql, times))
-    systems[CLICKHOUSE] = searches.typed_columns.ask
-    in_one_form: dict[str, Ask] = {system: partial(in_form, form, ask) for system, ask in systems.items()}
-    hold(*searches.compare(what, in_one_form, sql, 2), OURS, CLICKHOUSE, bound)
+
+    what: str
+    bound: float
+    logql: str
+    sql: str
+    times: Settings | None = None
+    form: Callable[[list[str]], list[str]] = rounded
+
+    def compare(self, searches: Searches) -> tuple[Rounds, str]:
+        systems = each_build(searches.small_nodes, partial(samples, self.logql, self.times or DAY))
+        systems[CLICKHOUSE] = searches.typed_columns.ask
+        in_one_form: dict[str, Ask] = {system: partial(in_form, self.form, ask) for system, ask in systems.items()}
+        return searches.compare(self.what, in_one_form, self.sql, 2)
+
+    def check(self, searches: Searches) -> None:
+        hold(*self.compare(searches), OURS, CLICKHOUSE, self.bound)
 
 
 def regexp(searches: Searches) -> None:
@@ -348,45 +353,43 @@ def dashboard(searches: Searches) -> None:
 
 
 TOOK = f"{SELECTOR} | json | unwrap took [1d]"
-CASES: dict[str, Callable[[Searches], None]] = {
-    "average": partial(
-        typed,
+TYPED = {
+    "average": Typed(
         "an average by service",
         3.0,
         f"avg_over_time({TOOK}) by (service)",
         "SELECT service, avg(took) FROM events GROUP BY service",
     ),
-    "p99": partial(
-        typed,
+    "p99": Typed(
         "a p99 by service",
         3.0,
         f"quantile_over_time(0.99, {TOOK}) by (service)",
         # This form of quantileExact interpolates, as LogQL does.
         "SELECT service, quantileExactInclusive(0.99)(took) FROM events GROUP BY service",
     ),
-    "top": partial(
-        typed,
+    "top": Typed(
         "the top five users",
         3.0,
         f"topk(5, sum by (user) (count_over_time({SELECTOR} | json [1d])))",
         "SELECT user, count() AS n FROM events GROUP BY user ORDER BY n DESC LIMIT 5",
         form=values_only,
     ),
-    "count": partial(
-        typed,
+    "count": Typed(
         "a count by level",
         0.8,
         f"sum by (level) (count_over_time({SELECTOR} | json [1d]))",
         "SELECT level, count() FROM events GROUP BY level",
     ),
-    "minutes": partial(
-        typed,
+    "minutes": Typed(
         "a count by level for each minute",
         0.5,
         f"sum by (level) (count_over_time({SELECTOR} | json [1m]))",
         "SELECT level, toUnixTimestamp(toStartOfMinute(time)) AS minute, count() FROM events GROUP BY level, minute",
         times=MINUTES,
     ),
+}
+CASES: dict[str, Callable[[Searches], None]] = {
+    **{name: question.check for name, question in TYPED.items()},
     "regexp": regexp,
     "logfmt": logfmt,
     "newest": newest_beside_others,
@@ -394,6 +397,14 @@ CASES: dict[str, Callable[[Searches], None]] = {
     "victorialogs": victorialogs,
     "dashboard": dashboard,
 }
+
+
+def numbers(plan: Plan) -> Rounds:
+    """The CPU time of averages, quantiles, top lists and counts, against ClickHouse's typed columns."""
+    with ExitStack() as stack:
+        shared = Searches(Run.of(plan), stack)
+        found = {name: question.compare(shared) for name, question in TYPED.items()}
+    return {name: {side: results[side][figure] for side in results} for name, (results, figure) in found.items()}
 
 
 def searches(*cases: str, rounds: int = 3, scale: float = 1.0, keep: str = "") -> None:

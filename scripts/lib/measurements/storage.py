@@ -13,11 +13,11 @@ from pathlib import Path
 from urllib.parse import quote
 
 import cold_ledger
-from asked_node import AskedNode
 from cold_ledger import TIERED, lines_of
 from local_nodes import BIN, Connection, kernel_figure, old_programs, wait_until
 
 from measurements.comparing import Figures, Plan, Rounds
+from measurements.ingestion import SAMPLE_SETTINGS, Run, Sent
 
 FEW_SEGMENTS, MANY_SEGMENTS = 20, 10_000
 
@@ -54,25 +54,32 @@ class Ledger(cold_ledger.Ledger):
 
 
 def sizes(plan: Plan) -> Rounds:
-    """The bytes of an event on a member, in the archive and after tiering. Each is sent once, 100 a request."""
-    kept = ("segments", "index", "search")
+    """The bytes of an event on a member, in the archive and after tiering, with the advised settings."""
+    kept, run = ("segments", "index", "search"), Run.of(plan)
 
-    def measure(sample: str) -> Figures:
+    def plain(sample: str) -> Sent:
         lines = lines_of(plan.events(sample))[: plan.count(400_000)]
+        bodies = [b"\n".join(lines[first : first + 100]) for first in range(0, len(lines), 100)]
+        return Sent(bodies, len(lines), SAMPLE_SETTINGS[sample], "text/plain")
+
+    def measure(sent: Sent) -> Figures:
         with ExitStack() as stack:
             ledger = Ledger(stack, BIN, {})
             empty = ledger.disk_bytes(*kept)
-            for first in range(0, len(lines), 100):
-                ledger.send("events", lines[first : first + 100])
-            ledger.archive()
-            AskedNode(ledger.node.url, ledger.node.process.pid).wait_for_filters()
-            total = {"raw": sum(map(len, lines)), "member": ledger.disk_bytes(*kept) - empty}
+            sent.store(ledger.node)
+            total = {"raw": sum(map(len, sent.bodies)), "member": ledger.disk_bytes(*kept) - empty}
             ledger.restart(TIERED)
             ledger.make_cold()
             total |= {"archive": ledger.disk_bytes("archive"), "tiered": ledger.disk_bytes(*kept) - empty}
-        return {name: size / len(lines) for name, size in total.items()}
+        return {name: size / sent.events for name, size in total.items()}
 
-    return plan.compare({sample: sample for sample in ("small", "audit")}, measure)
+    plan.conditions = (
+        "Each stream has a time field, and what [its sender's recipe](senders.md) adds: five declared columns for "
+        "plain audit events, and a line field and four columns for OTLP, which OpenTelemetry's Python SDK has encoded. "
+        "Plain log lines have four columns, too."
+    )
+    sides = {f"{sample} events, 100 a request": plain(sample) for sample in SAMPLE_SETTINGS}
+    return plan.once(sides | {"audit events by Loki's push": run.loki(), "log lines by OTLP": run.otlp(8)}, measure)
 
 
 def age(plan: Plan) -> Rounds:

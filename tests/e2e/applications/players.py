@@ -8,6 +8,7 @@ line, and answers with one line of JSON once the call has returned. Its reports 
     send           event                  {}
     flush          secs                   {}
     close                                 {}
+    replay         path, secs             secs: how long it took to send each line of the file, and to flush
     consumer       cursor, query, limit   {}
     follow, watch  start                  {}
     next                                  events as [seq, text]; of a consumer also cursor and lag

@@ -4,7 +4,9 @@
  * @module
  */
 
+import { readFileSync } from 'node:fs';
 import { createInterface } from 'node:readline';
+import { setImmediate } from 'node:timers/promises';
 
 import { Client, HistoryLost, ScribeError } from '../../../../clients/js/src/node.js';
 
@@ -16,13 +18,30 @@ let producer;
 let reader;
 
 /**
+ * @param {string} path
+ * @param {number} secs
+ */
+async function replay(path, secs) {
+  const events = readFileSync(path, 'utf8').trimEnd().split('\n');
+  const began = performance.now();
+  for (let at = 0; at < events.length; at += 1) {
+    producer.send(events[at]);
+    // The producer sends only while the event loop turns.
+    if (at % 200 === 0) await setImmediate();
+  }
+  await producer.flush({ timeoutMs: secs * 1000 });
+  return { secs: (performance.now() - began) / 1000 };
+}
+
+/**
  * @param {any} given
  * @returns {Promise<object>}
  */
-async function perform({ call, spool, max_bytes: maxBytes, event, secs, ...options }) {
+async function perform({ call, spool, max_bytes: maxBytes, event, path, secs, ...options }) {
   if (call === 'producer') producer = client.producer(stream, { spool, maxBytes });
   else if (call === 'send') producer.send(event);
   else if (call === 'flush') await producer.flush({ timeoutMs: secs * 1000 });
+  else if (call === 'replay') return replay(path, secs);
   else if (call === 'close') await producer.close();
   else if (call === 'consumer') reader = client.consumer(stream, options)[Symbol.asyncIterator]();
   else if (call === 'follow') reader = client.follow(stream, options);

@@ -5,7 +5,9 @@ from __future__ import annotations
 import json
 import os
 import sys
+import time
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Any
 
 from scribe_ledger import Client, HistoryLost, Record, ScribeError
@@ -20,7 +22,7 @@ def main() -> None:
     client = Client(servers.split(","), api_key=os.environ["SCRIBE_API_KEY"], timeout=float(timeout))
     reader: Iterator[dict[str, Any]] = iter(())
     for line in sys.stdin:
-        given, answer = json.loads(line), {}
+        given, answer = json.loads(line), dict[str, Any]()
         call = given.pop("call")
         try:
             if call == "producer":
@@ -29,6 +31,13 @@ def main() -> None:
                 producer.send(given["event"])
             elif call == "flush":
                 producer.flush(given["secs"])
+            elif call == "replay":
+                events = Path(given["path"]).read_text("utf-8").splitlines()
+                began = time.monotonic()
+                for event in events:
+                    producer.send(event)
+                producer.flush(given["secs"])
+                answer = {"secs": time.monotonic() - began}
             elif call == "close":
                 producer.close()
             elif call == "consumer":

@@ -1,6 +1,4 @@
 //! The application in Rust. `tests/e2e/applications/players.py` describes its protocol.
-//!
-//! It has one more call: `replay` sends each line of the file `path`, flushes, and answers with the `secs` of both.
 
 use std::{
     env,
