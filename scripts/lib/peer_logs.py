@@ -228,7 +228,7 @@ def compare_with(
             if number == rounds[-1]:
                 cpu_ms = ask_both(node, peer, events, len(rounds))
             for side, store in stores:
-                # A new node fills a log file in advance, once. A second load shows what each further event costs.
+                # A new node fills a log file in advance, within its first 100 MB of events. A second load is past that.
                 figures[side]["written"] = ingest(store, later, pushed=name == LOKI)["written"]
                 for figure, value in figures[side].items():
                     ingestion[figure][side].append(value)
