@@ -38,7 +38,7 @@ mod write;
 
 pub use self::{
     count::{RowTimes, SlimCount},
-    read::{Decompress, Scratch, Table},
+    read::{Decompress, LaterFrames, Scratch, Table},
     rows::Rows,
     sieve::Sieve,
     slim::Slim,

@@ -7,7 +7,7 @@
 //! text    | frame | bytes |        the texts of a frame lie back to back; a zero ends each value
 //! ```
 
-use std::{cell::OnceCell, ops::Range};
+use std::{cell::OnceCell, fmt::Debug, ops::Range};
 
 use super::{
     BLOCK_BYTES_MAX, FIRST_MEMBER, FRAMES_MAX, Kind, LENGTH_BYTES, NARROW_COLUMNS_MAX, Number, OTLP_PREFIX,
@@ -19,6 +19,12 @@ use crate::{bits::places_of, query::Part};
 
 /// Decompresses a frame of the given size, and allocates no more than that.
 pub type Decompress = fn(&[u8], usize) -> Option<Vec<u8>>;
+
+/// The frames of a table that was opened by its front.
+pub trait LaterFrames: Debug {
+    /// The stored bytes between the [end](Table::frame_ends) of the frame before and that of this one.
+    fn read(&self, number: usize) -> Option<Vec<u8>>;
+}
 
 /// Holds the decompressed front of one wide table, which the open table borrows.
 #[derive(Debug, Default)]
@@ -34,6 +40,8 @@ struct Text {
 #[derive(Debug, Default)]
 struct Frame<'a> {
     stored: &'a [u8],
+    /// Where it ends in the stored table.
+    end: usize,
     bytes: usize,
     plain: OnceCell<Option<Vec<u8>>>,
 }
@@ -68,6 +76,7 @@ pub struct Table<'a> {
     pub(super) block_bytes: usize,
     head: Text,
     frames: Vec<Frame<'a>>,
+    later: Option<&'a dyn LaterFrames>,
     decompress: Decompress,
 }
 
@@ -75,11 +84,34 @@ impl<'a> Table<'a> {
     /// Opens the table of a block of `block_bytes`.
     #[must_use]
     pub fn open(
-        mut stored: &'a [u8],
+        stored: &'a [u8],
         block_bytes: usize,
         decompress: Decompress,
         scratch: &'a Scratch,
     ) -> Option<Self> {
+        Self::open_with(stored, block_bytes, decompress, scratch, None)
+    }
+
+    /// The same, given only the stored bytes up to the [end](Self::frame_ends) of frame 0.
+    #[must_use]
+    pub fn open_front(
+        front: &'a [u8],
+        block_bytes: usize,
+        decompress: Decompress,
+        scratch: &'a Scratch,
+        later: &'a dyn LaterFrames,
+    ) -> Option<Self> {
+        Self::open_with(front, block_bytes, decompress, scratch, Some(later))
+    }
+
+    fn open_with(
+        mut stored: &'a [u8],
+        block_bytes: usize,
+        decompress: Decompress,
+        scratch: &'a Scratch,
+        later: Option<&'a dyn LaterFrames>,
+    ) -> Option<Self> {
+        let stored_bytes = stored.len();
         let (is_wide, mut frames, mut front) = (is_wide(stored), Vec::with_capacity(16), &[][..]);
         if is_wide {
             stored = &stored[1..];
@@ -109,14 +141,15 @@ impl<'a> Table<'a> {
         (frames.iter().map(|frame| frame.bytes).sum::<usize>() <= 2 * block_bytes).then_some(())?;
         let (first, others) = frames.split_first_mut()?;
         let plain = take_bytes(rest).filter(|plain| plain.len() == first.bytes)?;
-        first.stored = plain;
-        for frame in others {
+        (first.stored, first.end) = (plain, stored_bytes - stored.len());
+        for frame in others.iter_mut().take_while(|_| later.is_none()) {
             frame.stored = take_bytes(&mut stored).filter(|it| frame.bytes > 0 || it.is_empty())?;
+            frame.end = stored_bytes - stored.len();
         }
         (front.is_empty() && stored.is_empty()).then_some(())?;
         let (shape_columns, shape_ends, shape_of) = Default::default();
         let mut table =
-            Self { columns, shape_columns, shape_ends, shape_of, block_bytes, head, frames, decompress };
+            Self { columns, shape_columns, shape_ends, shape_of, block_bytes, head, frames, later, decompress };
         table.read_shapes(rows, plain, is_wide)?;
         Some(table)
     }
@@ -184,6 +217,12 @@ impl<'a> Table<'a> {
         self.block_bytes - self.head.range.len() - LENGTH_BYTES * self.rows()
     }
 
+    /// Where each frame ends in the stored bytes of a table that was opened whole.
+    #[must_use]
+    pub fn frame_ends(&self) -> impl ExactSizeIterator<Item = usize> {
+        self.frames.iter().map(|frame| frame.end)
+    }
+
     /// How much was decompressed so far.
     #[must_use]
     pub fn decompressed_bytes(&self) -> usize {
@@ -214,11 +253,15 @@ impl<'a> Table<'a> {
     }
 
     fn read(&self, Text { frame: number, range }: &Text) -> Option<&[u8]> {
-        let Frame { stored, bytes, plain } = &self.frames[*number];
+        let Frame { stored, bytes, plain, .. } = &self.frames[*number];
         if *number == 0 || range.is_empty() {
             return stored.get(range.clone()).or(Some(&[]));
         }
-        let plain = plain.get_or_init(|| (self.decompress)(stored, *bytes).filter(|it| it.len() == *bytes));
+        let decompress = |stored: &[u8]| (self.decompress)(stored, *bytes).filter(|it| it.len() == *bytes);
+        let plain = plain.get_or_init(|| match self.later {
+            Some(later) => decompress(take_bytes(&mut &later.read(*number)?[..])?),
+            None => decompress(stored),
+        });
         Some(&plain.as_ref()?[range.clone()])
     }
 }

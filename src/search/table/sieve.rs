@@ -37,6 +37,12 @@ impl Sieve {
         self.0.lines.is_some() || !self.0.has_line_filters
     }
 
+    /// Whether it looks at every column of each table.
+    #[must_use]
+    pub const fn reads_all_columns(&self) -> bool {
+        self.0.has_line_filters
+    }
+
     /// See [`Matcher::end_step`].
     pub fn end_step(&mut self) {
         self.0.labels.iter_mut().chain(&mut self.0.fields).for_each(Matcher::end_step);

@@ -60,6 +60,8 @@ pub(super) enum Part {
     Filter,
     /// Computed leaf hashes, by the number of their first record.
     Tiles,
+    /// The checksums of a table's parts, by the number of its block.
+    TableParts,
 }
 
 /// A block of an open segment file.
@@ -203,6 +205,11 @@ impl BlockCache {
     pub(super) fn permit(&self) -> Option<WalkPermit> {
         let taken = self.permits.fetch_update(Relaxed, Relaxed, |left| left.checked_sub(1));
         taken.ok().map(|_| WalkPermit(Arc::clone(&self.permits)))
+    }
+
+    /// The block if it is here.
+    pub(super) fn find<T: Cacheable>(&self, key: BlockKey) -> Option<T> {
+        self.blocks.get(&key).and_then(T::unwrap)
     }
 
     /// The block if it is here; that does not count as a use of it.

@@ -167,7 +167,7 @@ impl Codec {
     }
 }
 
-fn decompress(frame: &[u8], bytes: usize) -> Option<Vec<u8>> {
+pub(super) fn decompress(frame: &[u8], bytes: usize) -> Option<Vec<u8>> {
     let mut block = Vec::with_capacity(bytes);
     DECOMPRESSOR.with_borrow_mut(|context| context.decompress(&mut block, frame)).ok().map(|_| block)
 }

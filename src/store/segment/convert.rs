@@ -228,7 +228,7 @@ fn to_table(
 }
 
 /// Checks how a table is cut, and if it `decodes` it, the block's hash.
-fn is_sound(stored: &StoredTable, decodes: bool) -> bool {
+fn is_sound(stored: &StoredTable<'_>, decodes: bool) -> bool {
     stored.open().is_some_and(|(table, _)| table.is_sound() && (!decodes || stored.decode(&table).is_some()))
 }
 
@@ -341,6 +341,27 @@ mod tests {
         codecs.retain(|at| at.kind == Kind::Events);
         assert_eq!(codecs[0].codec, Codec::Zstd);
         mixed.verify(|_| ()).unwrap();
+    }
+
+    #[test]
+    fn a_table_in_parts_has_its_events_and_no_part_that_was_damaged_since() {
+        let whole = converted(&file(Packing::Fast, |_| false), Packing::Fast).unwrap();
+        let sound = open(&whole).unwrap();
+        let at = sound.entries().unwrap().into_iter().find(|at| at.codec == Codec::Table).unwrap();
+        let first = sound.read_table_at(&at).unwrap().unwrap();
+        let table = first.open().unwrap().0;
+        // The block's hash is not asked, because a count does without it.
+        let block_in = |file: &[u8]| {
+            let segment = open(file).unwrap();
+            let stored = StoredTable::in_parts(&segment, at, first.rows_of_parts(&table))?;
+            stored.open()?.0.decode()
+        };
+        assert!(table.frame_ends().len() > 2 && at.is(&block_in(&whole).unwrap()));
+        for place in (0..table.frame_ends().last().unwrap()).step_by(37) {
+            let mut flipped = whole.clone();
+            flipped[at.offset as usize + place] ^= 1;
+            assert!(block_in(&flipped).is_none_or(|block| at.is(&block)), "byte {place}");
+        }
     }
 
     #[test]

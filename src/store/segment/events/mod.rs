@@ -24,6 +24,7 @@ mod read;
 mod runs;
 mod search;
 mod senders;
+mod stored_table;
 mod streams;
 #[cfg(test)]
 pub(super) mod tests;
@@ -44,7 +45,8 @@ pub use self::{
     lines::EventLines,
     pieces::PieceHashes,
     read::KeptBlocks,
-    search::{BlockRuns, EventRun, StoredTable, StripeSenders},
+    search::{BlockRuns, EventRun, StripeSenders},
+    stored_table::StoredTable,
     streams::StreamPart,
 };
 

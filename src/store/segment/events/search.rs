@@ -3,14 +3,12 @@
 use std::{collections::BTreeSet, ops::Range, sync::Arc};
 
 use bytes::Bytes;
-use search::table::{Scratch, Table};
 use types::{ColdBlock, Seq, error::Result};
 
-use super::{EventBlock, EventTimes, KeptBlocks, Run, Senders, StreamPart};
+use super::{EventBlock, KeptBlocks, Run, Senders, StreamPart};
 use crate::segment::{
     Caching, Segment,
-    block_index::Block,
-    codec::{Codec, open_table},
+    codec::Codec,
     directory::ByRecord,
 };
 
@@ -43,45 +41,6 @@ pub struct BlockRuns {
     /// At least one run.
     pub runs: Vec<EventRun>,
     ordinals: Range<u32>,
-}
-
-/// A block of events that is stored as a table. Where a call gives none, [`Segment::load_events`] says what is wrong.
-#[derive(Debug)]
-pub struct StoredTable {
-    stored: Vec<u8>,
-    at: Block,
-    events: usize,
-    scratch: Scratch,
-}
-
-impl StoredTable {
-    pub(in crate::segment) fn new(stored: Vec<u8>, at: Block, events: usize) -> Self {
-        Self { stored, at, events, scratch: Scratch::default() }
-    }
-
-    /// The table and the times of its events. They have passed only a checksum, which finds damage but not a forgery.
-    pub fn open(&self) -> Option<(Table<'_>, EventTimes)> {
-        let table = open_table(&self.stored, self.at.bytes as usize, &self.at.hash, &self.scratch)?;
-        let mut head = table.head()?;
-        let times = EventTimes::take(&mut head, self.events)?;
-        (head.is_empty() && table.rows() == self.events).then_some((table, times))
-    }
-
-    /// The events of the opened table, if they pass the block's hash.
-    pub fn decode(&self, table: &Table<'_>) -> Option<Arc<EventBlock>> {
-        self.check(table.decode()?)
-    }
-
-    /// As [`StoredTable::decode`], for a table that is decoded already.
-    pub fn check(&self, block: Vec<u8>) -> Option<Arc<EventBlock>> {
-        self.at.is(&block).then_some(())?;
-        EventBlock::decode(block.into(), self.events).ok().map(Arc::new)
-    }
-
-    /// Its size in the file.
-    pub const fn stored_bytes(&self) -> usize {
-        self.stored.len()
-    }
 }
 
 /// The senders of one stripe's events.
@@ -189,20 +148,6 @@ impl Segment {
     pub fn load_events(&self, wanted: &BlockRuns) -> Result<Arc<EventBlock>> {
         let mut kept = KeptBlocks::default();
         Ok(Arc::clone(&kept.block(self, wanted.ordinals.start, Caching::Bypass)?.1))
-    }
-
-    /// Reads a block of events, if it is stored as a table.
-    pub fn read_table(&self, wanted: &BlockRuns) -> Option<StoredTable> {
-        let at = self.has_tables().then(|| self.entry(wanted.block.block).ok())??;
-        self.read_table_at(&at).ok().flatten()
-    }
-
-    pub(in crate::segment) fn read_table_at(&self, at: &Block) -> Result<Option<StoredTable>> {
-        if at.codec != Codec::Table {
-            return Ok(None);
-        }
-        let stored = self.source().read(at.offset, at.stored_bytes as usize)?;
-        Ok(Some(StoredTable::new(stored, *at, self.event_block_of(at.first)?.1.len())))
     }
 
     /// As [`Segment::load_events`], but none where `is_wanted` says so. Such a block may be checked by its checksum only: no
