@@ -2,7 +2,7 @@
 
 use std::hint::select_unpredictable;
 
-use crate::bits::word_at;
+use crate::bits::{plain_codes, word_at};
 
 /// The most hits that are read at once. With the miss behind them, they fit into the 56 bits of one load.
 const RUN_MAX: usize = 32;
@@ -65,38 +65,28 @@ pub fn unpack(packed: &[u8], guess: Guess, count: usize, values: usize) -> Optio
         let codes = (0..count as u16).map(|code| if values == 1 { 0 } else { code });
         return (packed.is_empty() && (values > 0 || count == 0)).then(|| codes.collect());
     }
-    let (width, mut codes) = (width(values), vec![0; count + RUN_MAX]);
-    // With a guess, each code has one bit, and only a miss has more.
-    let has_runs = (8 * packed.len()).saturating_sub(count) / width * CODES_FOR_A_MISS_MIN <= count;
-    // The compiler makes a loop of its own for each constant.
-    let bits = match (guess, width) {
-        (Guess::None, 1) => unpack_plain(packed, 1, &mut codes, count),
-        (Guess::None, 2) => unpack_plain(packed, 2, &mut codes, count),
-        (Guess::None, 3) => unpack_plain(packed, 3, &mut codes, count),
-        (Guess::None, 4) => unpack_plain(packed, 4, &mut codes, count),
-        (Guess::None, 5) => unpack_plain(packed, 5, &mut codes, count),
-        (Guess::None, _) => unpack_plain(packed, width, &mut codes, count),
-        (Guess::Same, _) if has_runs => unpack_runs(packed, (Guess::Same, width), &mut codes, count),
-        (Guess::New, _) if has_runs => unpack_runs(packed, (Guess::New, width), &mut codes, count),
-        _ => unpack_each(packed, (guess, width), &mut codes[..count]),
+    let width = width(values);
+    let (codes, bits) = match guess {
+        Guess::None => (plain_codes(packed, width, count), count * width),
+        _ => unpack_guessed(packed, (guess, width), count),
     };
-    codes.truncate(count);
     let highest = codes.iter().fold(0, |highest, code| highest.max(*code));
     (bits.div_ceil(8) == packed.len() && usize::from(highest) < values).then_some(codes)
 }
 
-/// Reads codes without a guess, eight at a time, and gives their bits. `codes` has room for more than `count`.
-#[inline(always)]
-fn unpack_plain(packed: &[u8], width: usize, codes: &mut [u16], count: usize) -> usize {
-    let eights = codes[..count.next_multiple_of(8)].as_chunks_mut::<8>().0;
-    for (number, eight) in eights.iter_mut().enumerate() {
-        let at = number * width;
-        let words = [word_at(packed, at), word_at(packed, at + width / 2) >> (width % 2 * 4)];
-        for (place, code) in eight.iter_mut().enumerate() {
-            *code = (words[place / 4] >> (place % 4 * width) & ((1 << width) - 1)) as u16;
-        }
-    }
-    count * width
+/// Gives the codes, and their bits.
+fn unpack_guessed(packed: &[u8], (guess, width): (Guess, usize), count: usize) -> (Vec<u16>, usize) {
+    let mut codes = vec![0; count + RUN_MAX];
+    // Each code has one bit, and only a miss has more.
+    let has_runs = (8 * packed.len()).saturating_sub(count) / width * CODES_FOR_A_MISS_MIN <= count;
+    // The compiler makes a loop of its own for each constant.
+    let bits = match guess {
+        Guess::Same if has_runs => unpack_runs(packed, (Guess::Same, width), &mut codes, count),
+        Guess::New if has_runs => unpack_runs(packed, (Guess::New, width), &mut codes, count),
+        _ => unpack_each(packed, (guess, width), &mut codes[..count]),
+    };
+    codes.truncate(count);
+    (codes, bits)
 }
 
 /// Reads a run of hits and the miss behind it at a time, and gives the bits. `codes` has room for [`RUN_MAX`] more than `count`.
@@ -153,16 +143,6 @@ mod tests {
             let (mut by_runs, mut each) = (vec![0; count + RUN_MAX], vec![0; count]);
             prop_assert_eq!(unpack_runs(&packed, form, &mut by_runs, count), unpack_each(&packed, form, &mut each));
             prop_assert_eq!(&by_runs[..count], &each[..]);
-        }
-
-        #[test]
-        fn plain_codes_of_every_width_are_their_bits(packed in vec(any::<u8>(), 80), width in 1..=16_usize, count in 1..=40_usize) {
-            let mut codes = vec![0; count + RUN_MAX];
-            unpack_plain(&packed, width, &mut codes, count);
-            for (row, code) in codes[..count].iter().enumerate() {
-                let bits = (0..width).map(|bit| u16::from(packed[(row * width + bit) / 8] >> ((row * width + bit) % 8) & 1) << bit);
-                prop_assert_eq!(*code, bits.sum::<u16>());
-            }
         }
     }
 }

@@ -148,8 +148,17 @@ impl<'a> Table<'a> {
         }
         (front.is_empty() && stored.is_empty()).then_some(())?;
         let (shape_columns, shape_ends, shape_of) = Default::default();
-        let mut table =
-            Self { columns, shape_columns, shape_ends, shape_of, block_bytes, head, frames, later, decompress };
+        let mut table = Self {
+            columns,
+            shape_columns,
+            shape_ends,
+            shape_of,
+            block_bytes,
+            head,
+            frames,
+            later,
+            decompress,
+        };
         table.read_shapes(rows, plain, is_wide)?;
         Some(table)
     }

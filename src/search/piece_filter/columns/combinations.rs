@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use hashbrown::HashMap;
 
-use super::{Column, StreamColumns, numbers::put_bytes};
+use super::{Column, StreamColumns, ZONE_EVENTS_MAX, numbers::put_bytes};
 use crate::query::cells::{Binding, Judge, Verdict};
 
 /// Where the columns allow more combinations, only those that occur get a number.
@@ -17,7 +17,7 @@ const VERDICT_BYTES: usize = 128;
 pub(super) struct Combinations<'a> {
     columns: Vec<Option<Column<'a>>>,
     /// For each event, the number of its combination. Empty if there is only one.
-    pub numbers: Vec<u64>,
+    pub numbers: Vec<u16>,
     /// For each number, its codes as the digits of one integer. Empty if that is the number itself.
     digits: Vec<u64>,
     /// All numbers are below this.
@@ -29,30 +29,30 @@ impl<'a> Combinations<'a> {
     pub fn of(stored: &StreamColumns<'a>, binding: &Binding) -> Option<Self> {
         let columns: Vec<_> =
             binding.cells.iter().map(|at| Column::decode(stored.columns.get(*at)?)).collect();
-        let (mut numbers, mut weight) = (Vec::new(), 1_u64);
-        for column in columns.iter().flatten().filter(|column| column.values.len() > 1) {
-            let (next_weight, mut highest) = (weight.checked_mul(column.values.len() as u64)?, 0);
-            numbers.resize(stored.events, 0_u64);
-            column.visit_codes(&mut numbers, |number, code| {
-                *number = match weight {
-                    1 => code.into(),
-                    _ => number.wrapping_add(u64::from(code).wrapping_mul(weight)),
-                };
-                highest = code.max(highest);
-            });
-            (usize::from(highest) < column.values.len()).then_some(())?;
-            weight = next_weight;
+        // The first column has the lowest digit, so the others come before it.
+        let mut varying = columns.iter().flatten().filter(|column| column.values.len() > 1).rev();
+        let count = varying.clone().try_fold(1_u64, |count, it| count.checked_mul(it.values.len() as u64))?;
+        if count <= NUMBERS_MAX {
+            let mut numbers = varying.next().map_or(Some(Vec::new()), |last| last.codes(stored.events))?;
+            for column in varying {
+                let (base, codes) = (column.values.len() as u16, column.codes(stored.events)?);
+                numbers.iter_mut().zip(codes).for_each(|(number, code)| *number = *number * base + code);
+            }
+            return Some(Self { columns, numbers, digits: Vec::new(), count: count as usize });
         }
-        if weight <= NUMBERS_MAX {
-            return Some(Self { columns, numbers, digits: Vec::new(), count: weight as usize });
+        let mut of_events = vec![0; stored.events];
+        for column in varying {
+            let (base, codes) = (column.values.len() as u64, column.codes(stored.events)?);
+            of_events.iter_mut().zip(codes).for_each(|(all, code)| *all = *all * base + u64::from(code));
         }
+        const { assert!(ZONE_EVENTS_MAX <= u16::MAX as usize) };
         let (mut known, mut digits) = (HashMap::new(), Vec::new());
-        for number in &mut numbers {
-            *number = *known.entry(*number).or_insert_with_key(|new| {
-                digits.push(*new);
-                digits.len() as u64 - 1
-            });
-        }
+        let numbers = Vec::from_iter(of_events.into_iter().map(|own: u64| {
+            *known.entry(own).or_insert_with(|| {
+                digits.push(own);
+                digits.len() as u16 - 1
+            })
+        }));
         Some(Self { columns, numbers, count: digits.len(), digits })
     }
 

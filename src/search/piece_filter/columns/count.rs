@@ -170,7 +170,7 @@ impl Tally<'_, '_> {
         loop {
             let events = &mut self.events[..];
             // Most events have a combination that is pending already.
-            let is_new = |number: &u64| {
+            let is_new = |number: &u16| {
                 let events = &mut events[*number as usize];
                 let is_new = *events == 0;
                 *events += u32::from(!is_new);
@@ -191,7 +191,7 @@ impl Tally<'_, '_> {
         // Neighbours mostly have one combination. With a single array, each addition would wait for the one before.
         let mut arrays = [[0_u32; FEW_COMBINATIONS]; 4];
         let (fours, rest) = self.combinations.numbers.get(rows)?.as_chunks::<4>();
-        let mut count = |numbers: &[u64]| {
+        let mut count = |numbers: &[u16]| {
             arrays
                 .iter_mut()
                 .zip(numbers)

@@ -27,6 +27,7 @@ pub use self::count::{ColumnCount, ColumnStreams, ZoneCount};
 use self::numbers::{code_bits, take, take_bytes, unzigzag};
 pub(super) use self::writer::ZoneWriter;
 use super::{Outline, format, outliner::ZONE_EVENTS_MAX};
+use crate::bits::plain_codes;
 
 /// Where a file has the columns of one zone.
 #[derive(Clone, Debug)]
@@ -181,9 +182,10 @@ impl<'a> Column<'a> {
         Some(Self { values, codes: bytes })
     }
 
-    /// Calls `visit` with the item and the code of each event. Only for a column with several values.
-    #[inline(always)]
-    fn visit_codes<T>(&self, items: &mut [T], visit: impl FnMut(&mut T, u16)) {
-        numbers::visit_codes(self.codes, code_bits(self.values.len()), items, visit);
+    /// The code of each event. None if one has no value. Only for a column with several values.
+    fn codes(&self, events: usize) -> Option<Vec<u16>> {
+        let codes = plain_codes(self.codes, code_bits(self.values.len()) as usize, events);
+        let highest = codes.iter().fold(0, |highest, code| highest.max(*code));
+        (usize::from(highest) < self.values.len()).then_some(codes)
     }
 }

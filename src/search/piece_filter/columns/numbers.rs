@@ -1,7 +1,5 @@
 //! How columns store numbers: LEB128, and codes of a few bits each. A reader gives `None` for bytes that end too soon.
 
-use crate::bits::word_at;
-
 pub(super) fn put(out: &mut Vec<u8>, mut number: u64) {
     while number >= 0x80 {
         out.push(number as u8 | 0x80);
@@ -59,19 +57,4 @@ pub(super) fn put_codes(out: &mut Vec<u8>, codes: &[u16], bits: u32) {
         }
     }
     out.extend((count > 0).then_some(waiting as u8));
-}
-
-/// Calls `visit` with each item and its code of [`put_codes`], whose `bits` are not zero. Codes past the end are zero.
-#[inline(always)]
-pub(super) fn visit_codes<T>(bytes: &[u8], bits: u32, items: &mut [T], mut visit: impl FnMut(&mut T, u16)) {
-    // One load gives at least 56 bits.
-    let (per_word, mask) = (56 / bits as usize, (1 << bits) - 1);
-    for (at, items) in items.chunks_mut(per_word).enumerate() {
-        let bit = at * per_word * bits as usize;
-        let mut word = word_at(bytes, bit / 8) >> (bit % 8);
-        for item in items {
-            visit(item, (word & mask) as u16);
-            word >>= bits;
-        }
-    }
 }

@@ -459,9 +459,7 @@ proptest! {
         let (bits, mut bytes) = (code_bits(values.into()), Vec::new());
         codes.iter_mut().for_each(|code| *code %= values);
         numbers::put_codes(&mut bytes, &codes, bits);
-        let mut found = vec![0; codes.len()];
-        numbers::visit_codes(&bytes, bits.max(1), &mut found, |own, code| *own = code);
-        prop_assert_eq!(found, codes);
+        prop_assert_eq!(plain_codes(&bytes, bits.max(1) as usize, codes.len()), codes);
     }
 
     /// The hashes come from the head, so whoever forges that can choose these bytes.

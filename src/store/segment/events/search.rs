@@ -6,11 +6,7 @@ use bytes::Bytes;
 use types::{ColdBlock, Seq, error::Result};
 
 use super::{EventBlock, KeptBlocks, Run, Senders, StreamPart};
-use crate::segment::{
-    Caching, Segment,
-    codec::Codec,
-    directory::ByRecord,
-};
+use crate::segment::{Caching, Segment, codec::Codec, directory::ByRecord};
 
 /// Events of one stream at consecutive positions, within one block.
 #[derive(Clone, Debug)]
