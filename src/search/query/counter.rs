@@ -19,7 +19,7 @@ use super::{
     row_plan::{RowPlan, RowPlans, Verdict},
     samples::{self, SERIES_MAX, Series},
     seen::Seen,
-    totals::{BATCH_KEYS, Totals},
+    totals::{BATCH_KEYS, NO_CELL, Totals},
     windows::Slider,
 };
 
@@ -406,8 +406,8 @@ impl Counter {
         self.totals.add(interval, series, events).map(drop)
     }
 
-    /// Counts an event with its unwrapped value in a wanted interval. `place` is its time and position. Only for a counter that
-    /// [unwraps](Self::unwraps).
+    /// Counts an event with its unwrapped value in a wanted interval, and gives its cell. `place` is its time and position. Only for
+    /// a counter that [unwraps](Self::unwraps).
     #[inline(always)]
     pub(crate) fn add_value(
         &mut self,
@@ -415,29 +415,30 @@ impl Counter {
         series: usize,
         value: f64,
         place: (i64, u64),
-    ) -> Result<()> {
-        let Some((function, _)) = self.unwrap else { return Ok(()) };
+    ) -> Result<u32> {
+        let Some((function, _)) = self.unwrap else { return Ok(NO_CELL) };
         let cell = self.totals.add(interval, series, 1)?;
-        self.totals.add_value(function, cell, value, place)
+        self.totals.add_value(function, cell, value, place).map(|()| cell as u32)
     }
 
-    /// The same for consecutive events of one time, each with its series and its value. `first` is the place of the first.
+    /// The same for consecutive events of one time, each with its cell and its value, until one has [`NO_CELL`] or NaN. Says how many
+    /// it has added. `first` is the place of the first.
+    #[inline(always)]
     pub(crate) fn add_values(
         &mut self,
-        interval: usize,
-        events: &[(u32, f64)],
+        events: impl Iterator<Item = (u32, f64)>,
         first: (i64, u64),
-    ) -> Result<()> {
-        let Some((function, _)) = self.unwrap else { return Ok(()) };
+    ) -> Result<usize> {
         // The compiler makes a loop of its own for each constant.
-        match function {
-            Function::Values(Reducer::Sum | Reducer::Avg) => {
-                self.totals.add_values(Function::Values(Reducer::Sum), interval, events, first)
+        match self.unwrap {
+            Some((Function::Values(Reducer::Sum | Reducer::Avg), _)) => {
+                self.totals.add_values(Function::Values(Reducer::Sum), events, first)
             }
-            Function::Quantile(share) => {
-                self.totals.add_values(Function::Quantile(share), interval, events, first)
+            Some((Function::Quantile(share), _)) => {
+                self.totals.add_values(Function::Quantile(share), events, first)
             }
-            _ => self.totals.add_values(function, interval, events, first),
+            Some((function, _)) => self.totals.add_values(function, events, first),
+            None => Ok(0),
         }
     }
 

@@ -90,6 +90,7 @@ pub(crate) use self::{
     number::{ShortNumber, Unwrapped},
     row_plan::{HOLE, RowPlan, Source, Test, Verdict, are_plain_numbers, is_plain, may_have_holes},
     seen::{LineTest, LineTests, Sight, TableTests},
+    totals::NO_CELL,
 };
 
 /// Stands for the whole line of an event, as a column and as a time field.

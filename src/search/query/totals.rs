@@ -24,6 +24,9 @@ pub(super) const BATCH_KEYS: usize = 32;
 /// The interval of a series that has no cell yet.
 const NO_INTERVAL: u32 = u32::MAX;
 
+/// Stands for a cell that is not known yet.
+pub(crate) const NO_CELL: u32 = u32::MAX;
+
 /// Where the key of a series ends, and the cell that the series has used last. Most events go to that cell.
 #[derive(Clone, Copy, Debug)]
 struct Entry {
@@ -54,6 +57,25 @@ struct Values {
     place: (i64, u64),
     /// Only for a quantile.
     all: Vec<f64>,
+}
+
+impl Values {
+    #[inline(always)]
+    fn add(&mut self, function: Function, value: f64, place: (i64, u64), budget: &mut Budget) -> Result<()> {
+        match function {
+            Function::Values(reducer) => self.one = reducer.fold(self.one, value),
+            Function::First | Function::Last => {
+                if place == self.place || (place < self.place) == (function == Function::First) {
+                    (self.one, self.place) = (value, place);
+                }
+            }
+            _ => {
+                budget.spend(VALUE_BYTES)?;
+                self.all.push(value);
+            }
+        }
+        Ok(())
+    }
 }
 
 /// Series and cells are numbered in the order in which they appear.
@@ -210,36 +232,30 @@ impl Totals {
         value: f64,
         place: (i64, u64),
     ) -> Result<()> {
-        let Some(values) = self.values.get_mut(cell) else { return self.first_value(function, value, place) };
-        match function {
-            Function::Values(reducer) => values.one = reducer.fold(values.one, value),
-            Function::First | Function::Last => {
-                if place == values.place || (place < values.place) == (function == Function::First) {
-                    (values.one, values.place) = (value, place);
-                }
-            }
-            _ => {
-                self.budget.spend(VALUE_BYTES)?;
-                values.all.push(value);
-            }
+        match self.values.get_mut(cell) {
+            Some(values) => values.add(function, value, place, &mut self.budget),
+            None => self.first_value(function, value, place),
         }
-        Ok(())
     }
 
-    /// Adds consecutive events of one time, each with its series and its value. `seq` is the position of the first.
+    /// Adds consecutive events of one time, each with its cell and its value, until a cell has no value yet or a value is NaN. Says
+    /// how many it has added. `seq` is the position of the first.
     #[inline(always)]
     pub fn add_values(
         &mut self,
         function: Function,
-        interval: usize,
-        events: &[(u32, f64)],
+        events: impl Iterator<Item = (u32, f64)>,
         (time_ns, seq): (i64, u64),
-    ) -> Result<()> {
-        for (&(series, value), seq) in events.iter().zip(seq..) {
-            let cell = self.add(interval, series as usize, 1)?;
-            self.add_value(function, cell, value, (time_ns, seq))?;
+    ) -> Result<usize> {
+        let (values, mut added) = (&mut self.values[..], 0);
+        let counts = &mut self.events[..values.len()];
+        for (cell, value) in events {
+            let Some(own) = values.get_mut(cell as usize).filter(|_| !value.is_nan()) else { break };
+            counts[cell as usize] += 1;
+            own.add(function, value, (time_ns, seq + added as u64), &mut self.budget)?;
+            added += 1;
         }
-        Ok(())
+        Ok(added)
     }
 
     fn first_value(&mut self, function: Function, one: f64, place: (i64, u64)) -> Result<()> {

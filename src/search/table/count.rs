@@ -9,7 +9,7 @@ use std::{ops::Range, sync::Arc};
 use types::{TimestampMs, error::Result};
 
 use super::{Slim, slim::Hole};
-use crate::query::{Clock, Counter, RowPlan, Source, Test, Unwrapped, Verdict};
+use crate::query::{Clock, Counter, NO_CELL, RowPlan, Source, Test, Unwrapped, Verdict};
 
 /// A call ends after this much work of the matcher, so that the scan can pause.
 const WORK_MAX: u64 = 1_000_000;
@@ -27,9 +27,6 @@ const AHEAD_ROWS: usize = 32;
 
 /// The fewest rows for which a loop of their own pays.
 const LOOP_ROWS_MIN: usize = 8;
-
-/// The most numbers that are added in one call.
-const BATCH_ROWS: usize = 128;
 
 /// Up to this many values, one pass over the codes for each is quicker than a lookup for each row.
 const FEW_VALUES: usize = u16::BITS as usize;
@@ -163,6 +160,8 @@ struct Bound<'a> {
     /// The holes of the labels. Their codes are the digits of a row's place in `series`.
     digits: Vec<Hole<'a>>,
     series: Memo<u32>,
+    /// An interval, and for each place in `series` its cell there, as far as a number was added to it.
+    cells: (Option<usize>, Vec<u32>),
 }
 
 impl<'a> Bound<'a> {
@@ -186,7 +185,7 @@ impl<'a> Bound<'a> {
         digits.retain(|hole| hole.values() > 1 && !series.0.is_empty());
         let (check, time) =
             (Check::of(&plan.test, &holes, rows)?, plan.time.and_then(|at| holes.get(at).copied()));
-        Some(Self { plan, holes, check, amount, time, digits, series })
+        Some(Self { plan, holes, check, amount, time, digits, series, cells: (None, Vec::new()) })
     }
 
     /// The place of a row in `series`.
@@ -280,28 +279,30 @@ impl<'a> Bound<'a> {
         rows: Range<usize>,
     ) -> Result<usize> {
         let numbers = hole.numbers(|text| counter.unwrap_value(text));
-        let (mut row, mut read) = (rows.start, [(0, 0.0); BATCH_ROWS]);
-        while row < rows.end {
-            let number = numbers[hole.code(row)];
-            if number.is_nan() {
+        if self.cells.0 != Some(interval) {
+            self.cells = (Some(interval), vec![NO_CELL; self.series.0.len()]);
+        }
+        let mut row = rows.start;
+        loop {
+            let (left, cells, first) =
+                (row..rows.end, &self.cells.1, (time_ns, seq.wrapping_add(row as u64)));
+            let event = |place: usize, code: usize| (*cells.get(place).unwrap_or(&NO_CELL), numbers[code]);
+            row += match (&self.digits[..], hole.codes(left.clone())) {
+                ([only], Some(codes)) if let Some(places) = only.codes(left.clone()) => {
+                    let events = places.iter().zip(codes).map(|(a, b)| event((*a).into(), (*b).into()));
+                    counter.add_values(events, first)?
+                }
+                _ => counter.add_values(left.map(|row| event(self.place(row), hole.code(row))), first)?,
+            };
+            if row == rows.end || numbers[hole.code(row)].is_nan() {
                 return Ok(row);
             }
-            // Only the first row of a batch may have a new series, so that limits are met in the order of the rows.
-            read[0] = (self.series(row, counter)? as u32, number);
-            let later = row + 1..rows.end;
-            let (slots, series) = (&mut read[1..], &self.series);
-            let count = 1 + match (&self.digits[..], hole.codes(later.clone())) {
-                ([only], Some(codes)) if let Some(places) = only.codes(later.clone()) => {
-                    let rows =
-                        places.iter().zip(codes).map(|(place, code)| ((*place).into(), (*code).into()));
-                    fill_batch(slots, rows, series, numbers)
-                }
-                _ => fill_batch(slots, later.map(|row| (self.place(row), hole.code(row))), series, numbers),
-            };
-            counter.add_values(interval, &read[..count], (time_ns, seq.wrapping_add(row as u64)))?;
-            row += count;
+            let (series, place) = (self.series(row, counter)?, self.place(row));
+            let own = (time_ns, seq.wrapping_add(row as u64));
+            let cell = counter.add_value(interval, series, numbers[hole.code(row)], own)?;
+            self.cells.1.get_mut(place).into_iter().for_each(|known| *known = cell);
+            row += 1;
         }
-        Ok(rows.end)
     }
 
     /// Adds the first of some rows of the group, and gives the end of those.
@@ -336,26 +337,6 @@ impl<'a> Bound<'a> {
         }
         Ok(rows.end)
     }
-}
-
-/// Notes the series and the number of rows, given the place of the one and the code of the other, until a row lacks either. Says
-/// how many it has noted.
-#[inline(always)]
-fn fill_batch(
-    slots: &mut [(u32, f64)],
-    rows: impl Iterator<Item = (usize, usize)>,
-    series: &Memo<u32>,
-    numbers: &[f64],
-) -> usize {
-    let mut count = 0;
-    for (slot, (place, code)) in slots.iter_mut().zip(rows) {
-        let (Some(series), number) = (series.get(place), numbers[code]) else { break };
-        if number.is_nan() {
-            break;
-        }
-        (*slot, count) = ((series, number), count + 1);
-    }
-    count
 }
 
 /// A time, and its interval if a sample covers it.
