@@ -80,7 +80,9 @@ impl Scan<dyn Sink> {
             .samples()
             .filter(|_| sieve.decides_lines())
             .and_then(|samples| samples.seen(of_streams));
-        let read = if sieve.reads_all_columns() { Segment::read_table } else { Segment::read_table_in_parts };
+        // A search for events may decode the table, and one read of all frames is quicker than one for each.
+        let reads_all = seen.is_none() || sieve.reads_all_columns();
+        let read = if reads_all { Segment::read_table } else { Segment::read_table_in_parts };
         let stored = (seen.is_some() || !sieve.is_empty()).then(|| read(segment, wanted)).flatten();
         let Some((stored, (table, times))) =
             stored.as_ref().and_then(|stored| Some((stored, stored.open()?)))
