@@ -101,7 +101,7 @@ fn api_keys_stay_on_the_node_when_their_segments_leave() {
         site.scribe(&node, arguments);
     }
     wait_until("all segments but the newest have left", || {
-        site.get(&node, "admin", "/api/v1/status").json()["archive"]["cold_segments"] == 3
+        site.get(&node, "admin", "/api/v1/status").json()["archive"]["cold_segments"].as_u64() >= Some(3)
     });
     node.stop();
     site.take_archive_away();

@@ -93,7 +93,7 @@ struct Version {
 pub struct LedgerKeys {
     shards: Box<[ArcSwap<BTreeMap<KeyId, Version>>]>,
     revoked_below: AtomicU64,
-    /// One past the newest record that revokes a key or gives it an expiry.
+    /// One past the newest record that revokes a key or gives an existing one an expiry.
     withdrawals_end: AtomicU64,
     /// How many records were fed.
     changes: AtomicU64,
@@ -124,7 +124,8 @@ impl LedgerKeys {
         let key = serde_json::from_slice(value).ok().and_then(|record: KeyRecord| {
             Some(Arc::new(LedgerKey { id, seq, identity: Arc::new(record.identity(id).ok()?), record }))
         });
-        if key.as_ref().is_none_or(|key| key.record.expires_ms.is_some()) {
+        let is_change = self.shard(id).load().get(&id).is_some_and(|known| known.seq < seq);
+        if key.as_ref().is_none_or(|key| is_change && key.record.expires_ms.is_some()) {
             self.withdrawals_end.fetch_max(seq.0 + 1, SeqCst);
         }
         self.shard(id).rcu(|versions| {
@@ -137,7 +138,7 @@ impl LedgerKeys {
         self.changes.fetch_add(1, SeqCst);
     }
 
-    /// Whether a record from this position on revokes a key or gives it an expiry, as a rotation does.
+    /// Whether a record from this position on revokes a key or gives an existing one an expiry, as a rotation does.
     #[must_use]
     pub fn has_withdrawal_from(&self, seq: Seq) -> bool {
         self.withdrawals_end.load(SeqCst) > seq.0

@@ -96,6 +96,14 @@ mod tests {
         end_entry(state, index);
     }
 
+    /// Otherwise a service that issues short-lived keys would end a segment every minute.
+    #[test]
+    fn a_new_key_with_an_expiry_does_not_end_its_segment_early() {
+        let state = state();
+        write_key(&state, 1, Some("5000"));
+        assert!(!is_old(&state, 3_600_999, HOUR));
+    }
+
     /// A revocation used to wait an hour for the archive, and a restore meanwhile brought the key back.
     #[test]
     fn a_segment_that_revokes_or_rotates_a_key_ends_after_a_minute_and_the_next_after_an_hour() {
