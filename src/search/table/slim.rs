@@ -79,19 +79,17 @@ impl<'a> Hole<'a> {
 
     /// For each code its plain number, or NaN. The first call reads them all, by `unwrap` unless they are short.
     pub fn numbers(&self, unwrap: impl Fn(&[u8]) -> Unwrapped) -> &'a [f64] {
-        let short =
-            |place: &Range<usize>| ShortNumber::of(word_at(self.text, place.start), place.end - place.start);
-        let number = |(short, code): (Option<ShortNumber>, usize)| match short {
+        let read = |place: &Range<usize>| match ShortNumber::of(
+            word_at(self.text, place.start),
+            place.end - place.start,
+        ) {
             Some(short) => short.to_f64(),
-            None => match unwrap(self.text(code)) {
+            None => match unwrap(unquoted(&self.text[place.clone()])) {
                 Unwrapped::Number(number) => number,
                 Unwrapped::Blank | Unwrapped::Unreadable => f64::NAN,
             },
         };
-        // Each step of a number waits for the one before. With two short loops, the processor works on more numbers at a time.
-        self.numbers.get_or_init(|| {
-            Vec::from_iter(self.places.iter().map(short)).into_iter().zip(0..).map(number).collect()
-        })
+        self.numbers.get_or_init(|| self.places.iter().map(read).collect())
     }
 }
 
