@@ -15,7 +15,10 @@ use std::{
     os::unix::process::CommandExt,
     path::{Path, PathBuf},
     process::{Child, Command, ExitStatus, Stdio},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicU32, Ordering::Relaxed},
+    },
     thread,
     time::{Duration, Instant},
 };
@@ -452,12 +455,14 @@ impl Drop for Running {
 
 impl Directory {
     fn new() -> io::Result<Self> {
+        // No name is used twice, so the path of a stopped node never leads to another node's files.
+        static NEXT: AtomicU32 = AtomicU32::new(0);
         let parent = scratch::dir();
-        let mut number = 0u32;
         loop {
+            let number = NEXT.fetch_add(1, Relaxed);
             let path = parent.join(format!("scribe-check-{}-{number}", std::process::id()));
             match fs::create_dir(&path) {
-                Err(error) if error.kind() == io::ErrorKind::AlreadyExists => number += 1,
+                Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
                 outcome => return outcome.map(|()| Self(path)),
             }
         }
@@ -517,6 +522,7 @@ mod tests {
         nodes.stop(&node).unwrap();
         assert!(!node.dir.exists() && !alive(node.pid));
         assert!(nodes.stop(&node).is_ok(), "a second stop finds nothing to do");
+        assert_ne!(nodes.start(None).unwrap().dir, node.dir);
     }
 
     #[test]
