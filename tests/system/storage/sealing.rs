@@ -78,11 +78,13 @@ fn the_log_is_given_up_behind_segments_and_a_restart_needs_only_the_rest() {
     let newest = fs::read_dir(&segments).unwrap().map(|entry| entry.unwrap().path()).max().unwrap();
     let kept = fs::read(&newest).unwrap();
     fs::remove_file(&newest).unwrap();
-    if let Err(error) = Ledger::open_with(&config(dir.path())) {
+    match Ledger::open_with(&config(dir.path())) {
+        Err(error) => assert!(error.to_string().contains("missing"), "{error}"),
         // The log may still hold the last segment's entries: then it is cut again, the same.
-        assert!(error.to_string().contains("missing"), "{error}");
-    } else {
-        wait_until("the segment, cut again", || fs::read(&newest).is_ok_and(|bytes| bytes == kept));
+        Ok(ledger) => {
+            wait_until("the segment, cut again", || fs::read(&newest).is_ok_and(|bytes| bytes == kept));
+            ledger.close().unwrap();
+        }
     }
     fs::write(&newest, &kept).unwrap();
     let middle = segments.join("segment-00000000000000000010.seg");
