@@ -54,6 +54,16 @@ for (const kind of ['spool', 'memory']) {
     await producer.close();
   });
 
+  test(`a batch of tiny events ends at their number: ${kind}`, { timeout }, async (t) => {
+    const { url, requests } = await startScripted(t);
+    const { producer } = await open(t, url);
+    for (let n = 0; n < 32_770; n += 1) producer.send('1');
+    await producer.flush();
+    const counts = requests.map(({ events }) => events.length);
+    await producer.close();
+    assert.deepEqual(counts, [32_768, 2]);
+  });
+
   test(`a batch is sent again unchanged after every answer that is not the ledger's verdict on it: ${kind}`, { timeout }, async (t) => {
     const answers = [problem(401, 'unauthorized'), problem(403, 'forbidden'), problem(404, 'no-such-route'), problem(429, 'rate-limited'), problem(500, 'io'), 'break',
       problem(400, 'tls-required'), problem(400, 'of-a-gateway'), { status: 413, json: 'a proxy' }, { status: 302, json: 'sign in' }, { status: 200, json: { a: 'sign-in page' } }];

@@ -174,6 +174,16 @@ def test_batches_stay_under_a_mebibyte_and_the_backlog_within_its_limit(tmp_path
     backlog.release()
 
 
+@pytest.mark.parametrize("on_disk", [False, True], ids=["memory", "spool"])
+def test_a_batch_of_tiny_events_ends_at_their_number(tmp_path: Path, on_disk: bool) -> None:
+    backlog = _opened(tmp_path if on_disk else None, bytes_max=1 << 20)
+    for _ in range(32_770):
+        backlog.append(b"1")
+    backlog.close()
+    assert [len(backlog.read(batch).events) for batch in backlog.batches.values()] == [32_768, 2]
+    backlog.release()
+
+
 def test_only_the_dead_are_adopted_oldest_first_and_by_one_adopter(tmp_path: Path) -> None:
     living, first, second, other = (_opened(tmp_path, stream) for stream in "ssso")
     for backlog, event in (living, b"living"), (first, b"first"), (second, b"second"), (other, b"other"):

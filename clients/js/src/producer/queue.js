@@ -62,8 +62,11 @@ export const framed = (bytes) => `${bytes} bytes (with ${EVENT_HEAD_BYTES} of fr
 /** A batch stays below this size, unless one event is larger. */
 const BATCH_BYTES = 1 << 20;
 
+/** The ledger adds a key to each event, and a node with a low limit on requests must still take the batch. */
+const BATCH_EVENTS_MAX = 32 << 10;
+
 /** How long a batch waits for more events. */
-export const LINGER_MS = 50;
+const LINGER_MS = 50;
 
 /** @template {Batch} B */
 export class Queue {
@@ -123,7 +126,8 @@ export class Queue {
       const why = `${framed(this.pending)} wait for the ledger, and ${bytes} more would exceed maxBytes (${this.#maxBytes})`;
       throw new SpoolFull(`the producer is full: ${why}. Wait for flush(), or raise maxBytes`);
     }
-    return this.filling && this.filling.bytes + bytes < BATCH_BYTES ? this.filling : undefined;
+    const { filling } = this;
+    return filling && filling.bytes + bytes < BATCH_BYTES && (filling.count ?? 0) < BATCH_EVENTS_MAX ? filling : undefined;
   }
 
   /** @param {B} batch An empty one, which is filled from now on. */

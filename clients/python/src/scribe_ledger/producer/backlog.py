@@ -30,6 +30,9 @@ from .reports import framed
 #: A batch stays below this size, unless it is one event.
 BATCH_BYTES = 1 << 20
 
+#: The ledger adds a key to each event, and a node with a low limit on requests must still take the batch.
+_BATCH_EVENTS_MAX = 32 << 10
+
 #: So many batches also keep their events as a list. That spares reading them, and survives the deletion of a spool.
 _LISTED_BATCHES_MAX = 16
 
@@ -55,6 +58,7 @@ class Batch:
         self.began = monotonic()
         #: Bytes that ``append`` may write without looking at any limit.
         self.room = 0
+        self.events_left = _BATCH_EVENTS_MAX
         #: Its bytes, once it is ended.
         self.size = 0
         self.is_ending = self.is_ended = False
@@ -128,10 +132,11 @@ class Backlog:
                 while True:
                     batch = self._newest
                     room = batch.room - size
-                    if room < 0:
+                    if room < 0 or batch.events_left <= 0:
                         self._make_room(size)
                         continue
                     batch.room = room
+                    batch.events_left -= 1
                     try:
                         written = batch.file.write(frame)
                     except ValueError:
@@ -210,7 +215,7 @@ class Backlog:
                 f"{framed(pending, self.stream)} wait for the ledger, and {size} more would exceed max_bytes "
                 f"({self._bytes_max}): check that the ledger takes events, or raise max_bytes"
             )
-        if batch.is_ending or (used and used + size >= BATCH_BYTES):
+        if batch.is_ending or batch.events_left <= 0 or (used and used + size >= BATCH_BYTES):
             batch.end()
             used = 0
             try:
