@@ -42,7 +42,7 @@ def quotient(first: float, second: float) -> str:
     if not rounded(second):
         return ""
     value = rounded(first) / rounded(second)
-    return number(value, 3 if value >= 1 else 2)
+    return number(value, 3 if rounded(value, 2) >= 1 else 2)
 
 
 def size(count: float) -> str:
@@ -140,7 +140,7 @@ class Contest(NamedTuple):
         pairs = self.pairs(run)
         middle = pairs[len(pairs) // 2]
         figures = [f"**{number(value)}**" if won else number(value) for value, won in zip(middle, self.wins(run))]
-        return [self.label, *figures, quotient(*middle)]
+        return [self.label, *figures, quotient(*middle), f"{quotient(*pairs[0])}\N{EN DASH}{quotient(*pairs[-1])}"]
 
 
 def with_clickhouse(label: str, workload: str, figure: str, topic: str, is_headline: bool = False) -> Contest:
@@ -222,10 +222,10 @@ CONTESTS = [*EVENTS, *SEARCHES, *NUMBERS, *LOG_STORES, *KEYS]
 def comparison(run: Run, contests: list[Contest]) -> str:
     rows = labelled({each: each.peer for each in contests}, lambda each: each.cells(run))
     if len({each.peer for each in contests}) > 1:
-        return table(["against", "figure", "Scribe Ledger", "the other", "ratio"], rows, (0, 1))
+        return table(["against", "figure", "Scribe Ledger", "the other", "ratio", "range"], rows, (0, 1))
     # A unit that all rows share stands above them.
     unit = CPU_MS if all(each.label.startswith(CPU_MS) for each in contests) else ""
-    head = [unit.strip() or "figure", "Scribe Ledger", contests[0].peer, "ratio"]
+    head = [unit.strip() or "figure", "Scribe Ledger", contests[0].peer, "ratio", "range"]
     return table(head, [[label.removeprefix(unit), *cells] for _, label, *cells in rows])
 
 
@@ -241,7 +241,7 @@ def headline(run: Run) -> str:
                 losses.setdefault(each.peer, {})[each.topic] = None
     where = f"One node shares {host['cores']} cores ({host['cpu']}) with its client."
     times = "separate runs" if run.gaps_secs() else "rounds"
-    rule = f"Each row is the middle of three {times}. A bold figure won all three."
+    rule = f"Each row is the middle of three {times}, with the range of their ratios. A bold figure won all three."
     parts = [
         paragraph(f"{where} Ingestion is of Kubernetes audit events. {rule}"),
         comparison(run, [each for each in CONTESTS if each.is_headline]),
