@@ -162,7 +162,7 @@ EVENTS = [
 # Each question's label and topic.
 QUESTIONS = {
     "id": ("one id", "id lookups"),
-    "user": ("one user's events", "field searches"),
+    "user": ("one user's events", "finding one user's events"),
     "denied": ("the newest 100 denied calls", "newest matches"),
     "fragment": ("a fragment anywhere", "scans"),
     "histogram": ("an hourly histogram", "histograms"),
