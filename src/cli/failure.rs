@@ -111,8 +111,11 @@ impl Failure {
             Self::Call(error) if error.status() == Some(401) => {
                 Some(format!("{error}; pass a valid API key with --api-key-file FILE or SCRIBE_API_KEY"))
             }
-            Self::Call(error) if error.code() == Some(Code::NoSuchRoute) => {
-                Some(format!("{error}; if the server is older than this scribe, upgrade it"))
+            Self::Call(error) if error.code() == Some(Code::NoSuchRoute) => Some(format!(
+                "{error}; check the URL, or if the server is older than this scribe, upgrade it"
+            )),
+            Self::Call(error) if error.status() == Some(404) && error.code().is_none() => {
+                Some(format!("{error}; this response is not from a ledger: check the URL, and any proxy"))
             }
             Self::Call(error) => Some(error.to_string()),
         }
@@ -218,8 +221,8 @@ fn code_of(error: &ClientError) -> u8 {
         None if error.slug() == BAD_ANSWER => 3,
         None => 4,
         Some(_) if error.slug() == OUTCOME_UNKNOWN || error.code() == Some(Code::HistoryLost) => 3,
-        // A missing route says nothing about the ledger.
-        Some(_) if error.code() == Some(Code::NoSuchRoute) => 2,
+        // A missing route, at a node or at a proxy, says nothing about the ledger.
+        Some(404) if !error.is_not_found() => 2,
         Some(400 | 405 | 406 | 411 | 414 | 415 | 416) => 2,
         Some(401 | 403 | 407 | 413 | 429) => 5,
         Some(408 | 502..=504) => 4,
@@ -245,6 +248,8 @@ mod tests {
             (409, "conflict", 1),
             (412, "precondition-failed", 1),
             (422, "idempotency-mismatch", 1),
+            (404, "no-such-route", 2),
+            (404, "http-404", 2),
             (400, "malformed", 2),
             (415, "unsupported-media-type", 2),
             (504, "outcome-unknown", 3),

@@ -184,10 +184,10 @@ impl ClientError {
         self
     }
 
-    /// The key or position has no record. A route that the server lacks says nothing of that.
+    /// The key or position has no record. A proxy's 404, or a route that the server lacks, says nothing of that.
     #[must_use]
     pub fn is_not_found(&self) -> bool {
-        self.status == Some(404) && self.code() != Some(Code::NoSuchRoute)
+        self.code() == Some(Code::NotFound)
     }
 
     /// The same request may succeed later. A write is only safe to send again with an `Idempotency-Key`
@@ -273,5 +273,12 @@ mod tests {
         let error = ClientError::from_answer(404, None, br#"{"type":"urn:scribe:not-found","title":"x"}"#);
         assert_eq!((error.slug(), error.detail()), ("not-found", "x"));
         assert!(error.is_not_found());
+    }
+
+    #[test]
+    fn only_the_ledger_can_say_that_a_key_is_absent() {
+        for body in ["", "<h1>Not Found</h1>", r#"{"type":"no-such-route"}"#, r#"{"message":"no route"}"#] {
+            assert!(!ClientError::from_answer(404, None, body.as_bytes()).is_not_found(), "{body}");
+        }
     }
 }

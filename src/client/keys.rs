@@ -139,18 +139,21 @@ impl Client {
     /// # Errors
     /// As [`Client::get`].
     pub async fn head(&self, key: &[u8], options: &ReadOptions) -> Result<Head, ClientError> {
-        match key_path(key)? {
-            KeyPath::Raw(path) => {
-                let answer = self.read(Method::HEAD, &path, options).await?;
-                let value_bytes = answer.header(&header::CONTENT_LENGTH).and_then(|text| text.parse().ok());
-                Ok(Head { seq: matching::seq(answer.seq_or_bad()?, options.at)?, value_bytes })
-            }
-            // The length of a JSON document says nothing about the value: ask for all of it.
-            KeyPath::Json(_) => {
-                let item = self.get_item(key, options).await?;
-                Ok(Head { seq: item.seq, value_bytes: item.value.map(|value| value.len() as u64) })
+        // For any other key, HEAD would give the length of a JSON document.
+        if let KeyPath::Raw(path) = key_path(key)? {
+            match self.read(Method::HEAD, &path, options).await {
+                // Only a body tells an absent key from a proxy's 404.
+                Err(error) if error.status() == Some(404) => {}
+                answer => {
+                    let answer = answer?;
+                    let value_bytes =
+                        answer.header(&header::CONTENT_LENGTH).and_then(|text| text.parse().ok());
+                    return Ok(Head { seq: matching::seq(answer.seq_or_bad()?, options.at)?, value_bytes });
+                }
             }
         }
+        let item = self.get_item(key, options).await?;
+        Ok(Head { seq: item.seq, value_bytes: item.value.map(|value| value.len() as u64) })
     }
 
     /// One page of live keys in key order. Pages of one cursor chain show one position of the ledger.

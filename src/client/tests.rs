@@ -146,6 +146,16 @@ async fn head_gives_the_length_without_the_bytes() {
 }
 
 #[tokio::test]
+async fn head_tells_an_absent_key_from_a_proxys_404() {
+    for (answer, is_absent) in [(r#"404 X|{"type":"not-found"}"#, true), ("404 X|<h1>Not Found</h1>", false)]
+    {
+        let (client, _seen) = stub(vec!["404 X", answer]).await;
+        let error = client.head(b"k", &ReadOptions::default()).await.unwrap_err();
+        assert_eq!(error.is_not_found(), is_absent, "{error}");
+    }
+}
+
+#[tokio::test]
 async fn trouble_says_what_to_do() {
     // Port 1 of the loopback has no listener.
     let nobody = Client::new("http://127.0.0.1:1").unwrap();

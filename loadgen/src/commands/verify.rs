@@ -278,9 +278,11 @@ impl Reader {
                     }
                     KeyPath::Json(_) => return from_json(body).map(Some),
                 },
-                Ok(head) if head.status == 404 => return Ok(None),
                 Ok(head) => {
                     let error = ClientError::from_answer(head.status, None, body);
+                    if error.is_not_found() {
+                        return Ok(None);
+                    }
                     if !error.is_retryable() {
                         return Err(format!("GET {path_text}: {error}"));
                     }

@@ -433,6 +433,16 @@ fn a_server_that_lacks_a_route_gives_an_error_and_no_answer() {
 }
 
 #[test]
+fn a_proxys_404_is_no_absent_key() {
+    let proxy = mock(|_| (404, "<h1>Not Found</h1>"));
+    for arguments in [&["get", "a"][..], &["get", "a", "b"], &["history", "a"]] {
+        let said =
+            exits_with(&programs::scribe().args(arguments).args(["--server", &proxy]).output().unwrap(), 2);
+        assert!(said.contains("not from a ledger"), "{arguments:?}: {said}");
+    }
+}
+
+#[test]
 fn following_survives_the_death_of_the_leader() {
     let mut trio = Trio::start(&[]);
     let (leader, [other, _]) = (trio.leader(), trio.followers());

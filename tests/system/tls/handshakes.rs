@@ -149,7 +149,7 @@ fn the_monitoring_port_serves_probes_and_metrics_only() {
         .find_map(|line| line.strip_prefix("scribe_tls_expiry_timestamp_seconds{file=\"cert\"} "));
     assert_eq!((expiry.unwrap().parse::<i64>().unwrap() - scribe_ledger::tls::now_secs()) / 86_400, 396);
     for path in ["/k", "/api/v1/status", "/metrics/../k", "/ui"] {
-        monitor.get(path).is(404);
+        monitor.get(path).is_problem(404, "no-such-route");
     }
     monitor.put("/metrics", "v").is(404);
 }

@@ -216,7 +216,7 @@ impl Reader {
             (200, Ask::Record, _) => Some(record(body, expected)?),
             (200, _, KeyPath::Raw(_)) => Some(head.seq.ok_or("a value came without Scribe-Seq")?),
             (200, _, KeyPath::Json(_)) => Some(from_json(body)?),
-            (404, ..) => None,
+            (404, ..) if ClientError::from_answer(404, None, body).is_not_found() => None,
             // The position is beyond the ledger's end: the write is gone, and all that came after it.
             (400, Ask::AsOf, _) => None,
             (status, ..) => {
@@ -338,11 +338,11 @@ impl Reader {
                     return serde_json::from_slice(&body)
                         .map_err(|error| format!("invalid JSON in a key history: {error}"));
                 }
-                Ok(head) if head.status == 404 => {
-                    return Ok(Page { versions: Vec::new(), next_before: None });
-                }
                 Ok(head) => {
                     let error = ClientError::from_answer(head.status, None, &body);
+                    if error.is_not_found() {
+                        return Ok(Page { versions: Vec::new(), next_before: None });
+                    }
                     if !error.is_retryable() || given_up {
                         return Err(format!("GET {path}: {error}"));
                     }

@@ -258,7 +258,7 @@ async fn read_json(State(stub): State<Stub>, Path(key): Path<String>) -> Respons
         Some((seq, value)) => {
             Json(json!({"key": key, "value": STANDARD.encode(value), "seq": seq})).into_response()
         }
-        None => StatusCode::NOT_FOUND.into_response(),
+        None => not_found(),
     }
 }
 

@@ -93,7 +93,7 @@ impl Channel {
                 let is_read = matches!(*request.method(), Method::GET | Method::HEAD);
                 if !is_read || !MONITOR_PATHS.contains(&request.uri().path()) {
                     return Err(Problem::new(
-                        Code::NotFound,
+                        Code::NoSuchRoute,
                         "network.monitor_addr serves probes and metrics only",
                     ));
                 }
